@@ -23,10 +23,10 @@ mod verify;
 
 pub use archiver::{Archiver, Flush, Schedule, SharedStatus, last_request};
 pub use error::{ArchiveError, Cause};
-pub use marker::{Found, find, init};
-pub use memory::{Memory, Seen};
-pub use reading::{Archive, Listed};
+pub use marker::{ArchivePresence, find, init};
+pub use memory::{CheckedBounds, Memory};
+pub use reading::{Archive, ListedObject};
 pub use segment::{ProvenSegment, Segment};
-pub use states::Step;
-pub use store::{Access, Stop, Store};
-pub use verify::{Bookmark, Known, Verified, verify};
+pub use states::ReplayBlock;
+pub use store::{Access, StopSignal, Store};
+pub use verify::{Bookmark, PriorKnowledge, Verified, verify};

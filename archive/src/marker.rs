@@ -77,7 +77,7 @@ impl Marker {
 
 /// What a place has of a cluster's archive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Found {
+pub enum ArchivePresence {
     /// No block.
     Nothing,
     /// An archive that begins with this block.
@@ -90,7 +90,7 @@ pub enum Found {
 ///
 /// # Errors
 /// If it has another archive.
-pub fn find(store: &Store, cluster: Digest) -> Result<Found, ArchiveError> {
+pub fn find(store: &Store, cluster: Digest) -> Result<ArchivePresence, ArchiveError> {
     let marker = Marker::read_if_present(store, &cluster)?;
     let mut folders =
         Vec::from_iter(store.folders(BLOCKS)?.iter().filter_map(|it| height_in(it, "")));
@@ -105,14 +105,14 @@ pub fn find(store: &Store, cluster: Digest) -> Result<Found, ArchiveError> {
     let Some(first) =
         folders.iter().copied().map(lowest_in).find_map(Result::transpose).transpose()?
     else {
-        return Ok(Found::Nothing);
+        return Ok(ArchivePresence::Nothing);
     };
     if let Some(marker) = marker {
-        return Ok(Found::Archive(marker.first_block));
+        return Ok(ArchivePresence::Archive(marker.first_block));
     }
     let start = store.get_start(&layout::segment(first), HEAD_BYTES as u64)?;
     Head::decode(&start.unwrap_or_default(), &cluster, first)?;
-    Ok(Found::Unmarked(first))
+    Ok(ArchivePresence::Unmarked(first))
 }
 
 /// Begins an archive with this block, where [`find`] has found none or no marker. Returns its first block, which is another if a second

@@ -5,7 +5,7 @@
 
 use crate::error::{ArchiveError, Cause};
 use crate::layout::{self, MARKER};
-use crate::reading::{Archive, Listed};
+use crate::reading::{Archive, ListedObject};
 use conclave_config::bounded;
 use conclave_config::files::{directory_of, write_whole};
 use conclave_crypto::digest::{Digest, digest};
@@ -22,12 +22,12 @@ const BYTES_MAX: u64 = 16 << 20;
 #[derive(Clone, Debug)]
 pub struct Memory {
     /// A file has seen nothing before the first check.
-    files: Vec<(PathBuf, Option<Seen>)>,
+    files: Vec<(PathBuf, Option<CheckedBounds>)>,
 }
 
 /// The bounds of an archive at a passed check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seen {
+pub struct CheckedBounds {
     pub(crate) first_block: Sequence,
     /// The snapshot from which the oldest states follow, unless they follow from the genesis.
     pub(crate) first_snapshot: Option<Sequence>,
@@ -60,10 +60,10 @@ impl Memory {
     /// The height of the last block that a check has seen; `None` before the first check.
     #[must_use]
     pub fn height(&self) -> Option<Sequence> {
-        self.seen().filter_map(Seen::height).max()
+        self.seen().filter_map(CheckedBounds::height).max()
     }
 
-    fn seen(&self) -> impl Iterator<Item = &Seen> {
+    fn seen(&self) -> impl Iterator<Item = &CheckedBounds> {
         self.files.iter().filter_map(|(_, seen)| seen.as_ref())
     }
 
@@ -77,7 +77,7 @@ impl Memory {
 
     pub(crate) fn demand(
         &self,
-        check: impl FnMut(&Seen) -> Result<(), ArchiveError>,
+        check: impl FnMut(&CheckedBounds) -> Result<(), ArchiveError>,
     ) -> Result<(), ArchiveError> {
         let mut distinct = Vec::from_iter(self.seen());
         distinct.dedup();
@@ -98,7 +98,7 @@ impl Memory {
     ///
     /// # Errors
     /// When the file system refuses.
-    pub fn keep(self, seen: &Seen) -> Result<PathBuf, ArchiveError> {
+    pub fn keep(self, seen: &CheckedBounds) -> Result<PathBuf, ArchiveError> {
         let mut directory = PathBuf::new();
         for (path, _) in self.files {
             directory = directory_of(&path).to_owned();
@@ -114,7 +114,7 @@ impl Memory {
     }
 }
 
-fn read(path: &Path) -> Result<Option<Seen>, ArchiveError> {
+fn read(path: &Path) -> Result<Option<CheckedBounds>, ArchiveError> {
     match bounded::read_file(path, BYTES_MAX).and_then(|it| Ok(serde_json::from_slice(&it)?)) {
         Ok(seen) => Ok(Some(seen)),
         // After `su`, HOME may be another user's.
@@ -129,7 +129,7 @@ fn read(path: &Path) -> Result<Option<Seen>, ArchiveError> {
 /// How a message names the source of a memory.
 pub(crate) const LAST_CHECK: &str = "the last check";
 
-impl Seen {
+impl CheckedBounds {
     /// The height of the last block.
     #[must_use]
     pub fn height(&self) -> Option<Sequence> {
@@ -140,7 +140,7 @@ impl Seen {
     pub(crate) fn check_start(
         &self,
         archive: &Archive,
-        snapshots: &[Listed],
+        snapshots: &[ListedObject],
         source: &str,
     ) -> Result<(), ArchiveError> {
         let (first, known) = (archive.first_block(), self.first_block);
@@ -184,7 +184,7 @@ impl Seen {
 }
 
 /// The snapshot from which the oldest states follow; `None` if they follow from the genesis, or from nothing.
-pub(crate) fn first_snapshot(archive: &Archive, snapshots: &[Listed]) -> Option<Sequence> {
+pub(crate) fn first_snapshot(archive: &Archive, snapshots: &[ListedObject]) -> Option<Sequence> {
     let mut heights = snapshots.iter().map(|it| it.height);
     heights.find(|it| archive.gives_state(Some(*it))).filter(|_| !archive.gives_state(None))
 }

@@ -8,7 +8,7 @@ use conclave_ledger::blocks::StoredBlock;
 use conclave_ledger::past::{Changed, changes_in};
 use conclave_protocol::kv::call::KeyRange;
 use conclave_protocol::membership::Genesis;
-use conclave_protocol::past::{Change, Origin, Place};
+use conclave_protocol::past::{Change, ChangeOrigin, ChangePlace};
 use conclave_protocol::types::Sequence;
 use conclave_protocol::wire;
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ const BYTES_MAX: usize = 4 << 30;
 const ORIGIN_BYTES: usize = 256;
 
 /// Rows that wait in a temporary file for their origins. They come in the order of their keys, and blocks in that of their heights.
-pub(crate) struct Rows {
+pub(crate) struct SpooledRows {
     file: BufWriter<File>,
     count: u64,
     first_block: Sequence,
@@ -33,9 +33,9 @@ pub(crate) struct Rows {
 }
 
 /// The keys that each block has written last, with the origins that were found.
-type Origins = BTreeMap<Sequence, BTreeMap<Vec<u8>, Option<(Place, Option<Origin>)>>>;
+type Origins = BTreeMap<Sequence, BTreeMap<Vec<u8>, Option<(ChangePlace, Option<ChangeOrigin>)>>>;
 
-impl Rows {
+impl SpooledRows {
     /// For an archive that begins with this block.
     pub(crate) fn new(first_block: Sequence) -> Result<Self, ArchiveError> {
         let file = BufWriter::new(tempfile::tempfile().map_err(unwritable)?);

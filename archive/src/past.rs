@@ -1,17 +1,17 @@
 //! Reads the rows of a range of keys after any archived block, and its changes in a period.
 
 use crate::error::{ArchiveError, Cause};
-use crate::origins::Rows;
-use crate::reading::{Archive, Listed};
-use crate::states::Step;
+use crate::origins::SpooledRows;
+use crate::reading::{Archive, ListedObject};
+use crate::states::ReplayBlock;
 use conclave_crypto::Digest;
 use conclave_ledger::past::{Changed, Latest};
-use conclave_ledger::snapshot_file::{self, Part};
+use conclave_ledger::snapshot_file::{self, SnapshotPart};
 use conclave_protocol::kv::Row;
 use conclave_protocol::kv::call::KeyRange;
 use conclave_protocol::membership::Genesis;
 use conclave_protocol::message::BlockHeader;
-use conclave_protocol::past::{Change, Page, Place, Selection};
+use conclave_protocol::past::{Change, ChangePlace, Page, Selection};
 use conclave_protocol::table::Table;
 use conclave_protocol::types::{Sequence, Timestamp};
 use std::io::BufReader;
@@ -105,7 +105,7 @@ impl Archive {
             Some(from) => {
                 let first = from.position.height.max(Sequence(1));
                 self.scan(genesis, keys, (first, last), &mut |changed| {
-                    let start = Place::new(changed.position, 0);
+                    let start = ChangePlace::new(changed.position, 0);
                     if !changed.unlisted.is_empty() && start >= from {
                         pager.page.full_votes.push(changed.position);
                     }
@@ -144,7 +144,7 @@ impl Archive {
             return Ok(());
         };
         let parent = parent.map_or_else(|| self.header(at).map(|it| it.hash()), Ok)?;
-        let mut rows = Rows::new(self.first_block())?;
+        let mut rows = SpooledRows::new(self.first_block())?;
         self.merge(genesis, (listed, parent), keys, &mut latest, &mut rows)?;
         latest.finish(&mut |change| rows.push(&change));
         rows.finish(self, genesis, &mut |change| {
@@ -157,10 +157,10 @@ impl Archive {
     fn merge(
         &self,
         genesis: &Genesis,
-        (listed, hash): (Listed, Digest),
+        (listed, hash): (ListedObject, Digest),
         keys: &KeyRange,
         latest: &mut Latest,
-        rows: &mut Rows,
+        rows: &mut SpooledRows,
     ) -> Result<(), ArchiveError> {
         let (name, bytes) = self.snapshot(listed);
         let (input, secret) =
@@ -171,7 +171,7 @@ impl Archive {
             Some(self.members().clone()),
             &secret,
             &mut |part| {
-                if let Part::Row(Table::Store, key, row) = part
+                if let SnapshotPart::Row(Table::Store, key, row) = part
                     && keys.contains(key)
                 {
                     latest.merge(key, &Row::parse(row)?, &mut |change| rows.push(&change));
@@ -199,7 +199,7 @@ impl Archive {
         sink: &mut dyn FnMut(Changed) -> Result<(), ArchiveError>,
     ) -> Result<Option<Digest>, ArchiveError> {
         let mut parent = None;
-        self.steps((first.minus(1), last), |Step { block, segment, .. }| {
+        self.steps((first.minus(1), last), |ReplayBlock { block, segment, .. }| {
             parent.get_or_insert(block.header.parent);
             segment.changes(block, keys, genesis).try_for_each(&mut *sink)
         })??;

@@ -10,7 +10,7 @@ use crate::store::Store;
 use conclave_crypto::Digest;
 use conclave_protocol::epoch_chain::{EpochChain, EpochLink};
 use conclave_protocol::membership::Genesis;
-use conclave_protocol::message::{Change, EpochEnd};
+use conclave_protocol::message::{BatchChange, EpochEnd};
 use conclave_protocol::types::{Epoch, Sequence};
 use conclave_protocol::version::ClusterVersion;
 use conclave_protocol::wire::{self, FRAME_BYTES_MAX};
@@ -31,14 +31,14 @@ pub struct Archive {
 /// A segment or a snapshot, as a listing shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct Listed {
+pub struct ListedObject {
     /// The height of a segment's first block, or of a snapshot's state.
     pub height: Sequence,
     /// The size of the object.
     pub bytes: u64,
 }
 
-impl Listed {
+impl ListedObject {
     /// Checks that a snapshot with the state at this height is what its name says.
     ///
     /// # Errors
@@ -106,7 +106,7 @@ impl Archive {
             .extend(EpochLink::from(&end))
             .map_err(|why| ArchiveError::damaged(&name, why))?;
         self.ends.push(end.header.hash());
-        if let Some(Change::Version(switch)) = &end.batch.change {
+        if let Some(BatchChange::Version(switch)) = &end.batch.change {
             self.version = switch.version;
         }
         if self.version > ClusterVersion::NEWEST {
@@ -152,7 +152,10 @@ impl Archive {
     }
 
     /// The segments of one folder that begin at this height or above, in order.
-    pub(crate) fn segments_from(&self, height: Sequence) -> Result<Vec<Listed>, ArchiveError> {
+    pub(crate) fn segments_from(
+        &self,
+        height: Sequence,
+    ) -> Result<Vec<ListedObject>, ArchiveError> {
         let after = format!("{:012}", height.0);
         let mut listed = self.list(&layout::folder(height), &after, SEGMENT_ENDING)?;
         listed.retain(|it| it.height >= height && folder_start(it.height) == folder_start(height));
@@ -163,14 +166,19 @@ impl Archive {
     ///
     /// # Errors
     /// When the store fails.
-    pub fn snapshots(&self) -> Result<Vec<Listed>, ArchiveError> {
+    pub fn snapshots(&self) -> Result<Vec<ListedObject>, ArchiveError> {
         self.list(SNAPSHOTS, "0", SNAPSHOT_ENDING)
     }
 
-    fn list(&self, folder: &str, after: &str, ending: &str) -> Result<Vec<Listed>, ArchiveError> {
+    fn list(
+        &self,
+        folder: &str,
+        after: &str,
+        ending: &str,
+    ) -> Result<Vec<ListedObject>, ArchiveError> {
         let found = self.store.list(folder, after)?.into_iter();
         let listed = |(name, bytes): (String, u64)| {
-            Some(Listed { height: layout::height_in(&name, ending)?, bytes })
+            Some(ListedObject { height: layout::height_in(&name, ending)?, bytes })
         };
         let mut listed = Vec::from_iter(found.filter_map(listed));
         listed.sort_unstable();
@@ -302,7 +310,7 @@ impl Archive {
 
     /// The name and the bytes of a snapshot. They are not checked.
     #[must_use]
-    pub fn snapshot(&self, listed: Listed) -> (String, impl BufRead + use<>) {
+    pub fn snapshot(&self, listed: ListedObject) -> (String, impl BufRead + use<>) {
         let name = layout::snapshot(listed.height);
         (name.clone(), self.store.download(name, listed.bytes))
     }

@@ -1,7 +1,7 @@
 //! The way to the state after any archived block: a snapshot below it, and the blocks from there on.
 
 use crate::error::{ArchiveError, Cause};
-use crate::reading::{Archive, Listed};
+use crate::reading::{Archive, ListedObject};
 use crate::segment::ProvenSegment;
 use conclave_ledger::blocks::StoredBlock;
 use conclave_protocol::message::{BlockHeader, CheckpointCertificate, EpochEnd};
@@ -10,7 +10,7 @@ use conclave_protocol::types::Sequence;
 /// A proven block, with what the archive has for executing it.
 #[derive(Debug)]
 #[non_exhaustive]
-pub struct Step<'a> {
+pub struct ReplayBlock<'a> {
     /// The block.
     pub block: &'a StoredBlock,
     /// Its segment.
@@ -35,7 +35,7 @@ impl Archive {
     ///
     /// # Errors
     /// If it has neither such a snapshot nor the first block.
-    pub fn snapshot_below(&self, height: Sequence) -> Result<Option<Listed>, ArchiveError> {
+    pub fn snapshot_below(&self, height: Sequence) -> Result<Option<ListedObject>, ArchiveError> {
         let mut usable = self.snapshots()?;
         usable.retain(|it| self.gives_state(Some(it.height)));
         let snapshot = usable.iter().copied().rfind(|it| it.height <= height);
@@ -93,7 +93,7 @@ impl Archive {
     pub fn steps<E>(
         &mut self,
         (after, last): (Sequence, Sequence),
-        mut take: impl FnMut(Step<'_>) -> Result<(), E>,
+        mut take: impl FnMut(ReplayBlock<'_>) -> Result<(), E>,
     ) -> Result<Result<(), E>, ArchiveError> {
         let (mut next, mut parent) = (after.next(), None);
         while next <= last {
@@ -109,7 +109,7 @@ impl Archive {
                     segment.closing_certificate().filter(|it| it.checkpoint.height == height);
                 let certificate = closing.or(end.as_ref().map(|it| &it.certificate));
                 if let Err(error) =
-                    take(Step { block, segment: &segment, certificate, end: end.as_ref() })
+                    take(ReplayBlock { block, segment: &segment, certificate, end: end.as_ref() })
                 {
                     return Ok(Err(error));
                 }

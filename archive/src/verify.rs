@@ -2,8 +2,8 @@
 
 use crate::error::{ArchiveError, Cause};
 use crate::layout::{self, folder_start};
-use crate::memory::{LAST_CHECK, Memory, Seen, first_snapshot};
-use crate::reading::{Archive, Listed};
+use crate::memory::{CheckedBounds, LAST_CHECK, Memory, first_snapshot};
+use crate::reading::{Archive, ListedObject};
 use conclave_crypto::digest::{Digest, Hasher};
 use conclave_ledger::snapshot_file;
 use conclave_protocol::membership::Genesis;
@@ -21,20 +21,20 @@ pub struct Bookmark {
     first_block: Sequence,
     first_snapshot: Option<Sequence>,
     /// The newest snapshot.
-    snapshot: Option<Listed>,
+    snapshot: Option<ListedObject>,
     /// The hash of the last block of each epoch; `None` in a bookmark of release 0.8.
     ends: Option<Vec<Digest>>,
     /// The snapshots that were compared with their blocks, the oldest first.
     #[serde(default)]
-    snapshots: Vec<Listed>,
+    snapshots: Vec<ListedObject>,
     folders: Vec<Folder>,
 }
 
 impl Bookmark {
     /// The bounds of the archive at that check.
     #[must_use]
-    pub fn seen(&self) -> Seen {
-        Seen {
+    pub fn seen(&self) -> CheckedBounds {
+        CheckedBounds {
             first_block: self.first_block,
             first_snapshot: self.first_snapshot,
             last_snapshot: self.snapshot.map(|it| it.height),
@@ -46,7 +46,7 @@ impl Bookmark {
 
 /// What a check knows of an archive from elsewhere.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Known<'a> {
+pub struct PriorKnowledge<'a> {
     /// What this user's last check has seen.
     pub memory: Option<&'a Memory>,
     /// What need not be read again.
@@ -96,7 +96,7 @@ pub struct Verified {
 pub fn verify(
     archive: &mut Archive,
     genesis: &Genesis,
-    Known { memory, bookmark, pins }: Known<'_>,
+    PriorKnowledge { memory, bookmark, pins }: PriorKnowledge<'_>,
     progress: &dyn Fn(u64, u64),
 ) -> Result<Verified, ArchiveError> {
     let (first_block, snapshots) = (archive.first_block(), archive.snapshots()?);
@@ -176,7 +176,7 @@ fn walk(
     let from = if spares { below.0 } else { next.0 - 1 };
     let show =
         |height: Sequence| progress(height.0.saturating_sub(from), claimed.0.saturating_sub(from));
-    let mut walk = Walk { archive, next, spares, done: Walked::default(), show: &show };
+    let mut walk = SegmentWalk { archive, next, spares, done: Walked::default(), show: &show };
     for start in walk.archive.folders()? {
         let index = known.binary_search_by_key(&start, |it| folder_start(it.height));
         walk.folder(start, index.ok().map(|it| &known[it]))?;
@@ -190,7 +190,7 @@ fn walk(
 }
 
 /// Goes through the segments in order.
-struct Walk<'a> {
+struct SegmentWalk<'a> {
     archive: &'a mut Archive,
     next: Sequence,
     /// Whether the segments that the bookmark knows are only listed.
@@ -199,7 +199,7 @@ struct Walk<'a> {
     show: &'a dyn Fn(Sequence),
 }
 
-impl Walk<'_> {
+impl SegmentWalk<'_> {
     /// If the segments that the bookmark knows are listed otherwise now, they are read again. A writer may have replaced a lost one.
     fn folder(&mut self, start: Sequence, known: Option<&Folder>) -> Result<(), ArchiveError> {
         let listed = self.archive.segments_from(start)?;
@@ -209,7 +209,7 @@ impl Walk<'_> {
         let mut reached =
             known.copied().filter(|it| self.spares && it.listing == listing_digest(&listed[..old]));
         self.next = reached.map_or(self.next, |it| it.height.next());
-        for Listed { height, .. } in &listed[reached.map_or(0, |_| old)..] {
+        for ListedObject { height, .. } in &listed[reached.map_or(0, |_| old)..] {
             self.expect(*height)?;
             let segment = self.archive.segment(*height)?;
             segment
@@ -251,9 +251,9 @@ impl Walk<'_> {
     }
 }
 
-fn listing_digest(segments: &[Listed]) -> Digest {
+fn listing_digest(segments: &[ListedObject]) -> Digest {
     let mut hasher = Hasher::new("archive-listing");
-    for Listed { height, bytes } in segments {
+    for ListedObject { height, bytes } in segments {
         hasher.update(&height.0.to_le_bytes()).update(&bytes.to_le_bytes());
     }
     hasher.finish()
@@ -263,12 +263,12 @@ fn listing_digest(segments: &[Listed]) -> Digest {
 fn check_snapshot(
     archive: &Archive,
     genesis: &Genesis,
-    listed: Listed,
+    listed: ListedObject,
     progress: &dyn Fn(u64, u64),
 ) -> Result<BlockHeader, ArchiveError> {
     let (name, bytes) = archive.snapshot(listed);
     let show = |done| progress(done, listed.bytes);
-    let input = BufReader::with_capacity(1 << 20, Counted { bytes, count: 0, show: &show });
+    let input = BufReader::with_capacity(1 << 20, ByteProgress { bytes, count: 0, show: &show });
     let secret = Digest::from_bytes(rand::random());
     let read =
         snapshot_file::read(input, genesis, Some(archive.members().clone()), &secret, &mut |_| {
@@ -280,13 +280,13 @@ fn check_snapshot(
 }
 
 /// Shows how many bytes were read.
-struct Counted<'a, R> {
+struct ByteProgress<'a, R> {
     bytes: R,
     count: u64,
     show: &'a dyn Fn(u64),
 }
 
-impl<R: BufRead> Read for Counted<'_, R> {
+impl<R: BufRead> Read for ByteProgress<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.bytes.read(buffer)?;
         self.count += read as u64;

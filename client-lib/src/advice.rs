@@ -1,7 +1,7 @@
 //! Asks the replicas about an application: its deployments, the forms of its inputs, and why one is malformed.
 
 use conclave_application::{Forms, Input};
-use conclave_protocol::applications::{Advice, DeployRun, Failure, Inquiry, Kind};
+use conclave_protocol::applications::{Advice, DeployRun, Failure, Inquiry, RequestKind};
 use conclave_protocol::frames::read_wire::Consistency;
 use conclave_protocol::governance::{Operation, Reply};
 use conclave_protocol::version::ClusterVersion;
@@ -38,7 +38,12 @@ impl Client {
     }
 
     /// Asks the replicas which field makes this input malformed for the application; `None` if they cannot tell.
-    pub async fn explain(&self, kind: Kind, application: &str, json: &str) -> Option<String> {
+    pub async fn explain(
+        &self,
+        kind: RequestKind,
+        application: &str,
+        json: &str,
+    ) -> Option<String> {
         let (input, called) = (input_of(kind), Instant::now());
         let json = self.wrap_fields(json, called).await.ok()?;
         match self.admit(application, input, &json, called).await {
@@ -61,7 +66,7 @@ impl Client {
     pub async fn words_of(
         &self,
         refused: &Replied<Failure>,
-        kind: Kind,
+        kind: RequestKind,
         application: &str,
         json: &str,
     ) -> String {
@@ -75,7 +80,7 @@ impl Client {
     pub async fn refusal_in_words(
         &self,
         failure: &Failure,
-        kind: Kind,
+        kind: RequestKind,
         application: &str,
         json: &str,
     ) -> String {

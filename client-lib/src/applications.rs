@@ -20,7 +20,7 @@ pub use conclave_protocol::applications::Failure;
 use conclave_application::{Input, Json};
 use conclave_client_core::client_core::Proven;
 use conclave_config::ExitCode;
-use conclave_protocol::applications::{Answer, Deployments, Inquiry, Kind, Request};
+use conclave_protocol::applications::{Answer, Deployments, Inquiry, Request, RequestKind};
 use conclave_protocol::epoch_chain::EpochLink;
 use conclave_protocol::governance::{Operation, Reply};
 use conclave_protocol::kv;
@@ -113,7 +113,7 @@ impl Client {
         application: &str,
         json: &str,
     ) -> Result<Replied<String>, ApplicationError> {
-        self.invoke(Request { kind: Kind::Call, application, json }).await
+        self.invoke(Request { kind: RequestKind::Call, application, json }).await
     }
 
     /// As [`Self::query_application`], for a program without the application's types.
@@ -125,7 +125,7 @@ impl Client {
         application: &str,
         json: &str,
     ) -> Result<Replied<String>, ApplicationError> {
-        self.invoke(Request { kind: Kind::Query, application, json }).await
+        self.invoke(Request { kind: RequestKind::Query, application, json }).await
     }
 
     /// The same client, which encrypts these fields of every call, query and dry run. It fails if an input lacks one of them. Its
@@ -174,7 +174,7 @@ impl Client {
         request: Request<'_>,
         called: Instant,
     ) -> Result<Replied<String>, ApplicationError> {
-        let writes = request.kind == Kind::Call;
+        let writes = request.kind == RequestKind::Call;
         let mut operations = request.encode();
         self.check_size(&operations).await.map_err(ClientError::Refused)?;
         if !writes
@@ -365,6 +365,6 @@ fn encode(input: &impl Json) -> Result<String, ClientError> {
 /// The input that a request of this kind has.
 #[doc(hidden)]
 #[must_use]
-pub fn input_of(kind: Kind) -> Input {
-    if kind == Kind::Call { Input::Call } else { Input::Query }
+pub fn input_of(kind: RequestKind) -> Input {
+    if kind == RequestKind::Call { Input::Call } else { Input::Query }
 }

@@ -1,7 +1,7 @@
 //! The client: its connection, its settings, and the ways in which its other files reach the driver.
 
 use conclave_client_core::announced_seals::AnnouncedSeals;
-use conclave_client_core::client_core::{Order, Proven, Signing};
+use conclave_client_core::client_core::{Proven, RequestToOrder, Signing};
 use conclave_config::home::client_config::ClientHome;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
@@ -19,7 +19,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
-use crate::driver::{Browse, Command, Driver, Known, OrderCaller, Read, WatchCommand};
+use crate::driver::{
+    Browse, ClusterKnowledge, Command, Driver, OrderCaller, ReadCall, WatchCommand,
+};
 use crate::error::{ClientError, LedgerWentBack};
 use crate::gathering::Gathering;
 use crate::range_counts::RangeCounts;
@@ -66,7 +68,7 @@ struct ClientInfo {
     /// The entry that the cluster has reported, which replaces the one in the genesis.
     entry: OnceLock<ClientEntry>,
     receipts: bool,
-    known: watch::Receiver<Known>,
+    known: watch::Receiver<ClusterKnowledge>,
     went_back: Arc<OnceLock<LedgerWentBack>>,
     /// Whether the only replica is an observer.
     observes: bool,
@@ -351,7 +353,7 @@ impl Client {
     }
 
     /// The driver's knowledge of the cluster, as it changes.
-    pub(crate) fn known(&self) -> watch::Receiver<Known> {
+    pub(crate) fn known(&self) -> watch::Receiver<ClusterKnowledge> {
         self.about.known.clone()
     }
 
@@ -466,7 +468,7 @@ impl Client {
         called: Instant,
     ) -> Result<Proven, ClientError> {
         let (reply, answer) = oneshot::channel();
-        let order = Order { operations, writes, is_renewal: false };
+        let order = RequestToOrder { operations, writes, is_renewal: false };
         let caller = OrderCaller { writes, called, deadline: called + self.timeout, reply };
         self.enqueue(Command::Order(order, caller)).await?;
         self.outcome(answer).await
@@ -497,7 +499,7 @@ impl Client {
     ) -> Result<Option<State>, ClientError> {
         let (reply, answer) = oneshot::channel();
         let deadline = called + self.timeout;
-        let command = Command::Read(Read { consistency, operations, called, deadline, reply });
+        let command = Command::Read(ReadCall { consistency, operations, called, deadline, reply });
         self.enqueue(command).await?;
         answer.await.map_err(|_| ClientError::Stopped)?
     }

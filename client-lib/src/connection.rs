@@ -138,7 +138,7 @@ impl Reporter {
 
 /// The replica to connect to, with everything that a connection to it needs.
 #[derive(Clone)]
-pub(crate) struct Target {
+pub(crate) struct ConnectTarget {
     pub(crate) replica: ReplicaId,
     /// `host:port`.
     pub(crate) address: String,
@@ -163,7 +163,7 @@ pub(crate) struct Link {
 
 impl Link {
     /// Starts to connect. Must be called within a tokio runtime.
-    pub(crate) fn start(target: Target, sockets: Arc<Sockets>, inbound: Reporter) -> Self {
+    pub(crate) fn start(target: ConnectTarget, sockets: Arc<Sockets>, inbound: Reporter) -> Self {
         let queue = Arc::new(Queue::default());
         let task = tokio::spawn(run(target, sockets, Arc::clone(&queue), inbound));
         Self { queue, task }
@@ -206,12 +206,12 @@ impl Drop for Link {
 
 #[derive(Debug, Default)]
 struct Queue {
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<SendQueueState>,
     wake: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Waiting {
+struct SendQueueState {
     /// Frames with their headers.
     bytes: Vec<u8>,
     transmissions: Vec<Transmission>,
@@ -223,7 +223,7 @@ struct Waiting {
 }
 
 impl Queue {
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
+    fn lock(&self) -> MutexGuard<'_, SendQueueState> {
         self.waiting.lock()
     }
 
@@ -235,7 +235,7 @@ impl Queue {
     }
 }
 
-async fn run(target: Target, sockets: Arc<Sockets>, queue: Arc<Queue>, inbound: Reporter) {
+async fn run(target: ConnectTarget, sockets: Arc<Sockets>, queue: Arc<Queue>, inbound: Reporter) {
     let mut backoff = BACKOFF_MIN;
     let mut host = Host::new(&target.address, Arc::clone(&target.resolver));
     let started = Instant::now();
@@ -245,7 +245,7 @@ async fn run(target: Target, sockets: Arc<Sockets>, queue: Arc<Queue>, inbound: 
             serve(&target, streams, attempt == 0, &queue, &inbound).await
         };
         let served = served.await;
-        *queue.lock() = Waiting::default();
+        *queue.lock() = SendQueueState::default();
         let down = match served {
             Err(Down::Rejected { reason, .. })
                 if target.is_new && started.elapsed() < CHANGE_TIME =>
@@ -285,7 +285,7 @@ struct Streams {
 }
 
 /// Connects, and exchanges hellos.
-async fn open(target: &Target, sockets: &Sockets, host: &mut Host) -> Result<Streams, Down> {
+async fn open(target: &ConnectTarget, sockets: &Sockets, host: &mut Host) -> Result<Streams, Down> {
     let mut streams = dial(target, sockets, host).await?;
     let Streams { connection, receive, .. } = &mut streams;
     greeting(target, connection, read_hello(target, connection, receive)).await?;
@@ -293,7 +293,7 @@ async fn open(target: &Target, sockets: &Sockets, host: &mut Host) -> Result<Str
 }
 
 /// Connects, and sends the hello.
-async fn dial(target: &Target, sockets: &Sockets, host: &mut Host) -> Result<Streams, Down> {
+async fn dial(target: &ConnectTarget, sockets: &Sockets, host: &mut Host) -> Result<Streams, Down> {
     let who = &target.address;
     let found = timeout(CONNECT_TIME, host.addresses(sleep(ATTEMPT_DELAY)))
         .await
@@ -308,7 +308,7 @@ async fn dial(target: &Target, sockets: &Sockets, host: &mut Host) -> Result<Str
 
 /// Runs one half of the exchange of hellos, whose error is `None` if the stream ended.
 async fn greeting<T>(
-    target: &Target,
+    target: &ConnectTarget,
     connection: &Connection,
     half: impl Future<Output = Result<T, Option<Down>>>,
 ) -> Result<T, Down> {
@@ -327,7 +327,7 @@ async fn greeting<T>(
 /// Connects to one address of the replica, without exchanging hellos. If the address refuses clients, a second
 /// handshake finds out whether replicas listen there for each other.
 async fn connect(
-    target: &Target,
+    target: &ConnectTarget,
     sockets: &Sockets,
     address: SocketAddr,
 ) -> Result<Connection, Down> {
@@ -387,7 +387,7 @@ fn most_hopeful(who: &str, mut downs: Vec<Down>) -> Down {
     downs.swap_remove(lost.unwrap_or(0))
 }
 
-fn hello_to(target: &Target) -> Hello {
+fn hello_to(target: &ConnectTarget) -> Hello {
     Hello {
         version: PROTOCOL_VERSION,
         role: Role::Client,
@@ -397,7 +397,10 @@ fn hello_to(target: &Target) -> Hello {
     }
 }
 
-async fn send_hello(target: &Target, connection: &Connection) -> Result<Streams, Option<Down>> {
+async fn send_hello(
+    target: &ConnectTarget,
+    connection: &Connection,
+) -> Result<Streams, Option<Down>> {
     let (mut send, receive) = connection.open_bi().await.map_err(|_| None)?;
     let mut frame = frame_header(Hello::SIZE).to_vec();
     frame.extend_from_slice(&hello_to(target).encode());
@@ -406,7 +409,7 @@ async fn send_hello(target: &Target, connection: &Connection) -> Result<Streams,
 }
 
 async fn read_hello(
-    target: &Target,
+    target: &ConnectTarget,
     connection: &Connection,
     receive: &mut RecvStream,
 ) -> Result<(), Option<Down>> {
@@ -433,7 +436,7 @@ async fn read_hello(
 
 /// Sends and receives frames until the connection ends, and returns why it ended. That is an error if the hellos failed.
 async fn serve(
-    target: &Target,
+    target: &ConnectTarget,
     Streams { connection, mut send, mut receive }: Streams,
     is_first: bool,
     queue: &Queue,
@@ -441,7 +444,7 @@ async fn serve(
 ) -> Result<Down, Down> {
     let replica = target.replica;
     let connected = || {
-        *queue.lock() = Waiting { open: true, ..Waiting::default() };
+        *queue.lock() = SendQueueState { open: true, ..SendQueueState::default() };
         inbound.report(Inbound::Connected(replica, connection.rtt().min(CONNECT_TIME)))
     };
     // A replica that keeps refusing must not seem connected at each attempt.

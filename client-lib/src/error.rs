@@ -318,7 +318,7 @@ fn no_answer(answered: usize, of: usize, needed: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_protocol::sealing::Cause;
+    use conclave_protocol::sealing::SealCause;
 
     fn unreachable(unknown: bool) -> ClientError {
         ClientError::Unreachable { answered: 1, of: 4, needed: 2, unknown, why: String::new() }
@@ -374,7 +374,7 @@ mod tests {
             (rejected(false).in_flight(), Kind::OutcomeUnknown, ExitCode::Refused),
             (rejected(true).in_flight(), Kind::OutcomeUnknown, ExitCode::InvalidInput),
             (ClientError::Invalid(String::new()), Kind::Invalid, ExitCode::InvalidInput),
-            (Cause::Sorted.under("a/").into(), Kind::Sealed, ExitCode::InvalidInput),
+            (SealCause::Sorted.under("a/").into(), Kind::Sealed, ExitCode::InvalidInput),
             (ClientError::withheld("x"), Kind::Sealed, ExitCode::InvalidInput),
             (Withheld::Opened.into(), Kind::Invalid, ExitCode::InvalidInput),
             (went_back(), Kind::LedgerWentBack, ExitCode::InvalidInput),

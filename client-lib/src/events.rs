@@ -47,11 +47,11 @@ pub struct Events {
     client: Client,
     cursor: EventCursor,
     unread: VecDeque<Event>,
-    source: Source,
+    source: EventSource,
 }
 
 #[derive(Debug)]
-enum Source {
+enum EventSource {
     Listing,
     /// The listing has reached the newest event, and this watch has yet to begin.
     Listed(WatchOptions),
@@ -94,7 +94,7 @@ impl Client {
             return Err(Gap::Recovered.into());
         }
         let mut events =
-            Events { client, cursor, unread: VecDeque::new(), source: Source::Listing };
+            Events { client, cursor, unread: VecDeque::new(), source: EventSource::Listing };
         events.fetch().await.map(|()| events)
     }
 
@@ -239,7 +239,9 @@ impl Events {
     /// # Errors
     /// As [`Client::events`].
     pub async fn next_stored(&mut self) -> Result<Option<Event>, EventError> {
-        while self.unread.is_empty() && matches!(self.source, Source::Listing | Source::Ended(_)) {
+        while self.unread.is_empty()
+            && matches!(self.source, EventSource::Listing | EventSource::Ended(_))
+        {
             self.fetch().await?;
         }
         Ok(self.unread.pop_front())
@@ -248,31 +250,32 @@ impl Events {
     /// Takes one step, which may bring events.
     async fn fetch(&mut self) -> Result<(), EventError> {
         let found = match &mut self.source {
-            Source::Ended(gap) => Err(*gap),
-            Source::Listing => {
+            EventSource::Ended(gap) => Err(*gap),
+            EventSource::Listing => {
                 let paged = self.client.first_page(&self.cursor.listing()).await?;
                 self.cursor.on_page(&paged.page, paged.revision).map(|(events, watch)| {
-                    self.source = watch.map_or(Source::Listing, Source::Listed);
+                    self.source = watch.map_or(EventSource::Listing, EventSource::Listed);
                     events
                 })
             }
-            Source::Listed(options) => {
-                self.source = Source::Watch(Box::new(self.client.watch(options.clone()).await?));
+            EventSource::Listed(options) => {
+                self.source =
+                    EventSource::Watch(Box::new(self.client.watch(options.clone()).await?));
                 return Ok(());
             }
-            Source::Watch(watcher) => match watcher.next().await {
+            EventSource::Watch(watcher) => match watcher.next().await {
                 Ok(changes) => {
                     let puts = changes.events.iter().filter(|it| it.kind == EventKind::Put);
                     self.cursor.on_rows(puts.map(|it| (&it.entry.key[..], &it.entry.value[..])))
                 }
                 // The listing also tells why a client has stopped.
                 Err(WatchError::Compacted(_) | WatchError::Stopped) => {
-                    self.source = Source::Listing;
+                    self.source = EventSource::Listing;
                     return Ok(());
                 }
             },
         };
-        self.unread.extend(found.inspect_err(|gap| self.source = Source::Ended(*gap))?);
+        self.unread.extend(found.inspect_err(|gap| self.source = EventSource::Ended(*gap))?);
         Ok(())
     }
 }

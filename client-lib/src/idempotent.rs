@@ -1,6 +1,6 @@
 //! Calls of applications that may be repeated, also by another process.
 
-use conclave_protocol::applications::{Advice, Failure, Inquiry, Kind, Request};
+use conclave_protocol::applications::{Advice, Failure, Inquiry, Request, RequestKind};
 use conclave_protocol::outcome::Outcome;
 use conclave_protocol::types::RequestPosition;
 use conclave_protocol::version::ClusterVersion;
@@ -79,7 +79,7 @@ impl Client {
         check_idempotency_key(key)?;
         let (called, keyed) = (std::time::Instant::now(), &format!("{application}#{key}"));
         let json = &self.wrap_fields(json, called).await?;
-        let request = Request { kind: Kind::Call, application: keyed, json };
+        let request = Request { kind: RequestKind::Call, application: keyed, json };
         let result = match self.invoke_wrapped(request, called).await {
             Err(ApplicationError::Refused(it))
                 if it.withheld().is_some() && it.reply != Failure::Unknown =>

@@ -14,7 +14,7 @@ pub use crate::own_replicas::{
 };
 pub use crate::proven_height::proven_height;
 pub use crate::screening::check_unopened;
-pub use crate::session_file::Turn;
+pub use crate::session_file::SessionTurn;
 pub use crate::status::{ReplicaStatus, version_3_height};
 pub use crate::stored_members::StoredMembers;
 pub use crate::watch::{WatchControl, WatchStream};

@@ -16,7 +16,7 @@ use crate::call_failure::CallFailure;
 use crate::client::Client;
 use crate::driver::{Command, PageRead};
 use crate::error::ClientError;
-use crate::range_counts::Counted;
+use crate::range_counts::RangeCount;
 use crate::store::Called;
 
 /// The maximum number of attempts at a read of the current revision, which starts over if compaction overtakes it.
@@ -38,7 +38,7 @@ pub struct Pages<'a> {
 type MayHold<'a> = &'a (dyn Fn(usize) -> bool + Sync);
 
 /// The memory of one attempt at a read.
-struct Held<'a> {
+struct ReadMemory<'a> {
     bytes: usize,
     may_hold: MayHold<'a>,
 }
@@ -120,7 +120,7 @@ impl Client {
         self.seal_request(range, Instant::now()).await?;
         let known_count = self.count_from_earlier_page(range).await?;
         let list = || async move {
-            let mut held = Held { bytes: 0, may_hold };
+            let mut held = ReadMemory { bytes: 0, may_hold };
             let query = PageQuery { counts: known_count.is_none(), ..PageQuery::first(range) };
             collect(range, self.pages(query), &mut held).await
         };
@@ -133,7 +133,7 @@ impl Client {
 
     /// The number of keys in a range that continues a listing. Only the keys that it skips are counted.
     async fn count_from_earlier_page(&self, range: &Range) -> Result<Option<u64>, CallFailure> {
-        let Some(Counted { revision, keys, count }) = self.range_counts().take(range) else {
+        let Some(RangeCount { revision, keys, count }) = self.range_counts().take(range) else {
             return Ok(None);
         };
         let skipped = KeyRange { from: keys.from, to: Some(range.keys.from.clone()) };
@@ -145,7 +145,7 @@ impl Client {
             return Ok(Some(count.saturating_sub(1)));
         }
         let skipped = Range { revision: Some(revision), count_only: true, ..Range::new(skipped) };
-        let mut held = Held { bytes: 0, may_hold: &|_| true };
+        let mut held = ReadMemory { bytes: 0, may_hold: &|_| true };
         let (skipped, ..) =
             collect(&skipped, self.pages(PageQuery::first(&skipped)), &mut held).await?;
         Ok(Some(count.saturating_sub(skipped.count)))
@@ -157,7 +157,7 @@ impl Client {
         may_hold: MayHold<'_>,
     ) -> Result<(TxnResult, Tip), CallFailure> {
         let tip = self.first_page(&PageQuery::barrier()).await?.tip;
-        let mut held = Held { bytes: 0, may_hold };
+        let mut held = ReadMemory { bytes: 0, may_hold };
         Ok((self.txn_under(tip, txn, &mut held).await?, tip))
     }
 
@@ -166,7 +166,7 @@ impl Client {
         &self,
         tip: Tip,
         txn: &Txn,
-        held: &mut Held<'_>,
+        held: &mut ReadMemory<'_>,
     ) -> Result<TxnResult, CallFailure> {
         let mut succeeded = true;
         for compare in &txn.compares {
@@ -328,7 +328,7 @@ async fn restarting<T, F: Future<Output = Result<T, CallFailure>>>(
 async fn collect(
     range: &Range,
     mut pages: Pages<'_>,
-    held: &mut Held<'_>,
+    held: &mut ReadMemory<'_>,
 ) -> Result<(RangeResult, Tip, Revision), CallFailure> {
     let (mut entries, mut count, mut tip, mut revision) =
         (Vec::new(), 0, Tip::default(), Revision(0));

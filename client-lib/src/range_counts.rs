@@ -12,7 +12,7 @@ const LISTINGS_MAX: usize = 256;
 
 /// The number of keys in a range at one revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Counted {
+pub(crate) struct RangeCount {
     pub(crate) revision: Revision,
     pub(crate) keys: KeyRange,
     pub(crate) count: u64,
@@ -20,11 +20,11 @@ pub(crate) struct Counted {
 
 /// The rest of each listing, the oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct RangeCounts(Mutex<VecDeque<Counted>>);
+pub(crate) struct RangeCounts(Mutex<VecDeque<RangeCount>>);
 
 impl RangeCounts {
     /// Takes the smallest counted range that ends with this page's, and includes it.
-    pub(crate) fn take(&self, page: &Range) -> Option<Counted> {
+    pub(crate) fn take(&self, page: &Range) -> Option<RangeCount> {
         let revision = page.revision.filter(|_| is_page(page))?;
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let fitting = known.iter().enumerate().filter(|(_, it)| {
@@ -45,7 +45,7 @@ impl RangeCounts {
         if known.len() == LISTINGS_MAX {
             known.pop_front();
         }
-        known.push_back(Counted { revision, keys, count });
+        known.push_back(RangeCount { revision, keys, count });
     }
 }
 

@@ -35,7 +35,7 @@ use std::time::{Duration, SystemTime};
 
 use crate::error::ClientError;
 
-/// The end of the name of the file whose lock is the [`Turn`].
+/// The end of the name of the file whose lock is the [`SessionTurn`].
 const TURN_SUFFIX: &str = ".opening";
 
 /// Bytes that are read of a slot's file; a valid one is far shorter.
@@ -52,7 +52,7 @@ struct Record {
 
 /// This client's earlier sessions, according to the files of the slots.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Earlier {
+pub(crate) struct EarlierSessions {
     /// The session of the slot's last process, which has ended. The new process closes it.
     pub(crate) close: Option<SessionId>,
     /// The greatest session id in any slot. Ids count up from 1, so this client has opened at least as many sessions.
@@ -61,12 +61,12 @@ pub(crate) struct Earlier {
 
 /// The turn of this process to open a session, which ends when this is dropped.
 #[derive(Debug)]
-pub struct Turn {
+pub struct SessionTurn {
     /// `None` if the file cannot be locked; processes then do not wait for each other.
     _locked: Option<File>,
 }
 
-impl Turn {
+impl SessionTurn {
     /// Takes the turn, or returns `None` while another process has it. `base` is the file of slot 0.
     #[must_use]
     pub fn take(base: &Path) -> Option<Self> {
@@ -115,9 +115,9 @@ impl SessionFile {
         base: &Path,
         cluster: Digest,
         client: ClientId,
-    ) -> Result<(Self, Earlier), ClientError> {
+    ) -> Result<(Self, EarlierSessions), ClientError> {
         let mut taken = None;
-        let mut earlier = Earlier::default();
+        let mut earlier = EarlierSessions::default();
         for number in 0..slots {
             let path = slot_path(base, number);
             if taken.is_some() && !path.exists() {
@@ -131,7 +131,7 @@ impl SessionFile {
                 Err(error) if is_read_only(&error) && taken.is_some() => continue,
                 Err(error) if is_read_only(&error) => {
                     let slot = Self { path, file: None, cluster, client };
-                    return Ok((slot, Earlier::default()));
+                    return Ok((slot, EarlierSessions::default()));
                 }
                 Err(error) => return Err(failed(error)),
             };
@@ -152,7 +152,7 @@ impl SessionFile {
                 // Without locks nobody knows whether the session in the file is still in use.
                 Err(_) => {
                     let slot = Self { path, file: None, cluster, client };
-                    return Ok((slot, Earlier::default()));
+                    return Ok((slot, EarlierSessions::default()));
                 }
             }
         }
@@ -249,7 +249,7 @@ mod tests {
             self.directory.path().join("session.json")
         }
 
-        fn take(&self) -> Result<(SessionFile, Earlier), ClientError> {
+        fn take(&self) -> Result<(SessionFile, EarlierSessions), ClientError> {
             SessionFile::take(SLOTS_MAX, &self.base(), Digest::ZERO, self.client)
         }
     }
@@ -258,12 +258,12 @@ mod tests {
     fn the_next_process_closes_the_session_of_the_last_one() {
         let home = Home::new();
         let (mut slot, earlier) = home.take().unwrap();
-        assert_eq!(earlier, Earlier::default());
+        assert_eq!(earlier, EarlierSessions::default());
         slot.record(SessionId(123_456)).unwrap();
         slot.record(SessionId(7)).unwrap();
         drop(slot);
         let (_slot, earlier) = home.take().unwrap();
-        assert_eq!(earlier, Earlier { close: Some(SessionId(7)), opened: 7 });
+        assert_eq!(earlier, EarlierSessions { close: Some(SessionId(7)), opened: 7 });
     }
 
     #[test]
@@ -273,22 +273,22 @@ mod tests {
         first.record(SessionId(1)).unwrap();
         let (mut second, earlier) = home.take().unwrap();
         // The session of the running process counts as opened, but is not to be closed.
-        assert_eq!(earlier, Earlier { close: None, opened: 1 });
+        assert_eq!(earlier, EarlierSessions { close: None, opened: 1 });
         second.record(SessionId(2)).unwrap();
         drop(first);
         let (_third, earlier) = home.take().unwrap();
-        assert_eq!(earlier, Earlier { close: Some(SessionId(1)), opened: 2 });
+        assert_eq!(earlier, EarlierSessions { close: Some(SessionId(1)), opened: 2 });
     }
 
     #[test]
     fn one_process_at_a_time_opens_a_session() {
         let home = Home::new();
-        let turn = Turn::take(&home.base());
-        assert!(turn.is_some() && Turn::take(&home.base()).is_none());
+        let turn = SessionTurn::take(&home.base());
+        assert!(turn.is_some() && SessionTurn::take(&home.base()).is_none());
         drop(turn);
-        assert!(Turn::take(&home.base()).is_some());
+        assert!(SessionTurn::take(&home.base()).is_some());
         let nowhere = home.directory.path().join("absent/session.json");
-        let both = [Turn::take(&nowhere), Turn::take(&nowhere)];
+        let both = [SessionTurn::take(&nowhere), SessionTurn::take(&nowhere)];
         assert!(
             both.iter().all(Option::is_some),
             "without a lock file every process gets its turn at once"
@@ -300,9 +300,9 @@ mod tests {
         let (home, hour) = (Home::new(), Duration::from_secs(3_600));
         let file = File::create(with_suffix(&home.base(), TURN_SUFFIX)).unwrap();
         file.set_modified(SystemTime::now() - 2 * hour).unwrap();
-        assert!(Turn::is_stalled(&home.base(), hour));
-        let _turn = Turn::take(&home.base());
-        assert!(!Turn::is_stalled(&home.base(), hour));
+        assert!(SessionTurn::is_stalled(&home.base(), hour));
+        let _turn = SessionTurn::take(&home.base());
+        assert!(!SessionTurn::is_stalled(&home.base(), hour));
     }
 
     #[test]
@@ -323,15 +323,15 @@ mod tests {
         let other = Digest::from_bytes([9; 32]);
         let (slot, earlier) =
             SessionFile::take(SLOTS_MAX, &home.base(), other, home.client).unwrap();
-        assert_eq!(earlier, Earlier::default());
+        assert_eq!(earlier, EarlierSessions::default());
         drop(slot);
         let stranger = SecretKey::from_seed([2; 32]).public();
         assert_eq!(
             SessionFile::take(SLOTS_MAX, &home.base(), Digest::ZERO, stranger).unwrap().1,
-            Earlier::default()
+            EarlierSessions::default()
         );
         std::fs::write(home.base(), b"{\"cluster\":").unwrap();
-        assert_eq!(home.take().unwrap().1, Earlier::default());
+        assert_eq!(home.take().unwrap().1, EarlierSessions::default());
     }
 
     #[test]
@@ -340,7 +340,7 @@ mod tests {
         let base = Path::new("/sys/session.json");
         let client = SecretKey::from_seed([1; 32]).public();
         let (mut slot, earlier) = SessionFile::take(SLOTS_MAX, base, Digest::ZERO, client).unwrap();
-        assert_eq!(earlier, Earlier::default());
+        assert_eq!(earlier, EarlierSessions::default());
         slot.record(SessionId(1)).unwrap();
         assert!(
             SessionFile::take(SLOTS_MAX, base, Digest::ZERO, client).is_ok(),

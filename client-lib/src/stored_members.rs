@@ -8,7 +8,7 @@ use conclave_config::home::client_config::ClientConfig;
 use conclave_config::home::members_file::MembersFile;
 use conclave_protocol::epoch_chain::EpochChain;
 use conclave_protocol::membership::Genesis;
-use conclave_protocol::roster::{Learner, Stage};
+use conclave_protocol::roster::{Learner, LearnerStage};
 use std::path::{Path, PathBuf};
 
 /// The members file, as it was read or last written.
@@ -63,7 +63,7 @@ impl StoredMembers {
 
     /// Replaces the observers for the next [`Self::store`].
     pub fn set_observers(&mut self, observers: impl Iterator<Item = Learner>) {
-        self.file.learners.retain(|learner| learner.stage != Stage::Observing);
+        self.file.learners.retain(|learner| learner.stage != LearnerStage::Observing);
         self.file.learners.extend(observers);
         self.file.learners.sort_by_key(|learner| learner.member.id);
     }

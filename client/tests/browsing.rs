@@ -8,7 +8,7 @@ use crate::sequencer::{Mode, Sequencer};
 use conclave_client::Client;
 use conclave_client::browse::{Browser, HistoryOptions};
 use conclave_crypto::signature::Signature;
-use conclave_protocol::frames::browse_wire::{Entry, PageEnd, Query, Reply, Unavailable};
+use conclave_protocol::frames::browse_wire::{BlockEntry, PageEnd, Query, Reply, Unavailable};
 use conclave_protocol::kv::{Operation, Transaction};
 use conclave_protocol::message::{SignedRequest, result_leaf};
 use conclave_protocol::types::ReplicaId;
@@ -57,7 +57,7 @@ fn cluster() -> Sequencer {
 fn first_asked_lies(
     cluster: &Sequencer,
     is_meant: fn(&Query) -> bool,
-    lie: fn(&mut Vec<Entry>),
+    lie: fn(&mut Vec<BlockEntry>),
 ) -> Arc<OnceLock<ReplicaId>> {
     let liar = Arc::new(OnceLock::new());
     let chosen = Arc::clone(&liar);
@@ -86,7 +86,7 @@ fn values(changes: &Value) -> Vec<&str> {
 }
 
 /// Replaces the last bytes of an entry's value; the request stays well formed.
-fn change_value(entry: &mut Entry) {
+fn change_value(entry: &mut BlockEntry) {
     let mut bytes = entry.request.bytes().to_vec();
     let at = bytes.len() - 9;
     bytes[at] ^= 1;
@@ -110,7 +110,7 @@ fn a_history_lists_every_life_of_a_key_and_adds_only_its_read_to_the_ledger() {
 
 #[test]
 fn a_replica_that_omits_or_invents_a_version_is_named_and_another_one_is_asked() {
-    type Case = (fn(&Query) -> bool, fn(&mut Vec<Entry>), &'static str);
+    type Case = (fn(&Query) -> bool, fn(&mut Vec<BlockEntry>), &'static str);
     let cases: [Case; 9] = [
         (is_present_life, |entries| drop(entries.remove(0)), "left out version 4"),
         (is_present_life, |entries| drop(entries.remove(1)), "left out version 3"),

@@ -103,10 +103,10 @@ impl<R: BufRead> Lines<R> {
 
 /// The bytes that a [`Limited`] reader may return. Its owner sets it again for each part, while a parser holds the reader.
 #[derive(Clone)]
-pub struct Limit(Rc<Cell<Usage>>);
+pub struct Limit(Rc<Cell<ReadUsage>>);
 
 #[derive(Clone, Copy)]
-struct Usage {
+struct ReadUsage {
     bytes: u64,
     bytes_max: u64,
 }
@@ -115,12 +115,12 @@ impl Limit {
     /// Allows so many bytes.
     #[must_use]
     pub fn new(bytes_max: u64) -> Self {
-        Self(Rc::new(Cell::new(Usage { bytes: 0, bytes_max })))
+        Self(Rc::new(Cell::new(ReadUsage { bytes: 0, bytes_max })))
     }
 
     /// Allows so many bytes from now on.
     pub fn set(&self, bytes_max: u64) {
-        self.0.set(Usage { bytes: 0, bytes_max });
+        self.0.set(ReadUsage { bytes: 0, bytes_max });
     }
 }
 
@@ -139,12 +139,12 @@ impl<R> Limited<R> {
 
 impl<R: Read> Read for Limited<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let Usage { bytes, bytes_max } = self.limit.0.get();
+        let ReadUsage { bytes, bytes_max } = self.limit.0.get();
         // At the limit, one more byte tells whether the input ends there.
         let wanted = bytes_max.saturating_sub(bytes).max(1).min(buffer.len() as u64);
         let read = self.input.read(&mut buffer[..wanted as usize])?;
         let bytes = bytes + read as u64;
-        self.limit.0.set(Usage { bytes, bytes_max });
+        self.limit.0.set(ReadUsage { bytes, bytes_max });
         if bytes > bytes_max { Err(too_large(bytes_max)) } else { Ok(read) }
     }
 }

@@ -105,10 +105,10 @@ impl fmt::Debug for Host {
 
 /// A look-up on its thread.
 #[derive(Default)]
-struct LookUp(Mutex<Progress>);
+struct LookUp(Mutex<LookupState>);
 
 #[derive(Default)]
-struct Progress {
+struct LookupState {
     found: Option<io::Result<Vec<SocketAddr>>>,
     waiting: Option<Waker>,
 }
@@ -140,7 +140,7 @@ impl LookUp {
         Poll::Pending
     }
 
-    fn lock(&self) -> MutexGuard<'_, Progress> {
+    fn lock(&self) -> MutexGuard<'_, LookupState> {
         self.0.lock()
     }
 }

@@ -22,7 +22,7 @@ pub struct SavedSeal {
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Line {
+struct SavedSealLine {
     seal: String,
     cluster: Digest,
     generation_base64: String,
@@ -43,13 +43,15 @@ impl SavedSeal {
     pub fn line(&self) -> String {
         let (seal, cluster) = (self.generation.value.prefix.clone(), self.cluster);
         let generation_base64 = BASE64.encode(&wire::encode(&self.generation));
-        serde_json::to_string(&Line { seal, cluster, generation_base64 }).expect("three strings")
+        serde_json::to_string(&SavedSealLine { seal, cluster, generation_base64 })
+            .expect("three strings")
     }
 
     /// Reads a line; `None` if it is another kind of line, or was altered.
     #[must_use]
     pub fn parse(line: &[u8]) -> Option<Self> {
-        let Line { seal, cluster, generation_base64 } = serde_json::from_slice(line).ok()?;
+        let SavedSealLine { seal, cluster, generation_base64 } =
+            serde_json::from_slice(line).ok()?;
         let bytes = BASE64.decode(generation_base64.as_bytes()).ok()?;
         let generation: Signed<Generation> = wire::decode(&bytes, wire::FRAME_BYTES_MAX).ok()?;
         let is_whole = generation.value.prefix == seal

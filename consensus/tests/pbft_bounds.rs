@@ -13,7 +13,7 @@ use common::cluster::PbftCluster;
 use common::fixture::replica_key;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
-use conclave_engines::byzantine::message::Report;
+use conclave_engines::byzantine::message::ProgressReport;
 use conclave_engines::engine::Engine;
 use conclave_engines::pbft::Pbft;
 use conclave_engines::pbft::message::{Message, OwnVotes};
@@ -133,7 +133,7 @@ fn a_peer_that_sends_decided_blocks_slowly_does_not_delay_catching_up() {
     let blocks = network.node(0).ledger.blocks.clone();
     let (height, committed) =
         blocks.last_key_value().map(|(at, (_, it))| (*at, it.clone())).unwrap();
-    let promise = Report {
+    let promise = ProgressReport {
         epoch: committed.epoch,
         view: View(0),
         active: true,

@@ -18,7 +18,7 @@ use conclave_engines::engine::{DecodeContext, Effect, Engine, Input};
 use conclave_engines::pbft::message::Message;
 use conclave_engines::pbft::{Pbft, Progress};
 use conclave_protocol::membership::Limits;
-use conclave_protocol::message::Change;
+use conclave_protocol::message::BatchChange;
 use conclave_protocol::types::ReplicaId;
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -248,7 +248,7 @@ fn a_disk_rolled_back_behind_a_stable_checkpoint_is_noticed_too() {
 #[test]
 fn a_rejoin_of_an_ended_epoch_is_void() {
     let mut network = wiped(6);
-    let Change::Rejoin(old) = network.rejoin(2, 0, 1) else { unreachable!() };
+    let BatchChange::Rejoin(old) = network.rejoin(2, 0, 1) else { unreachable!() };
     network.start(2);
     network.run_until("the next epoch starts everywhere", |it| rejoined(it, &[0, 1, 2, 3], 1));
     let bytes = std::sync::Arc::new(network_encode(&Message::Rejoin(old)));

@@ -17,7 +17,7 @@ use conclave_protocol::epoch_chain::EpochLink;
 use conclave_protocol::evidence::{Evidence, EvidenceError, EvidenceFile};
 use conclave_protocol::membership::{Limits, Member};
 use conclave_protocol::message::{Configure, Request, RequestBody, SignedRequest};
-use conclave_protocol::roster::{Learner, Stage};
+use conclave_protocol::roster::{Learner, LearnerStage};
 use conclave_protocol::statements::certificate::Statement;
 use conclave_protocol::types::{Epoch, ReplicaId, RequestNumber, Sequence, SessionId, View};
 use conclave_protocol::{kind, tagged};
@@ -50,7 +50,7 @@ fn start(network: &mut PbftCluster, id: u16) {
 }
 
 /// Admits a replica, and starts it with an empty ledger.
-fn admit(network: &mut PbftCluster, id: u16, stage: Stage) {
+fn admit(network: &mut PbftCluster, id: u16, stage: LearnerStage) {
     network.edit(network.up()[0], &Edit::Admit(Learner { member: member(id), stage }));
     network.run_ms(50);
     network.down.insert(id, new_disk(network));
@@ -107,7 +107,7 @@ fn count_signed(network: &mut PbftCluster, id: u16) -> Rc<Cell<u64>> {
 fn a_learner_follows_through_a_view_change_without_signing_and_votes_once_it_is_promoted() {
     let mut network = switched(4, 1);
     let signed = count_signed(&mut network, 4);
-    admit(&mut network, 4, Stage::CatchingUp);
+    admit(&mut network, 4, LearnerStage::CatchingUp);
     assert!(has_role(&network, 4, ReplicaRole::Learner) && is_peer(&network, 0, 4));
     network.kill(0);
     network.ask_all(1, 1);
@@ -123,7 +123,7 @@ fn a_learner_follows_through_a_view_change_without_signing_and_votes_once_it_is_
 #[test]
 fn the_consent_of_a_learner_counts_once_it_votes_and_that_of_a_leaver_no_more() {
     let mut network = switched(4, 1);
-    admit(&mut network, 4, Stage::CatchingUp);
+    admit(&mut network, 4, LearnerStage::CatchingUp);
     [0, 1, 2, 4].into_iter().for_each(|id| network.consent_to_3(id));
     network.run_ms(1_500);
     pend_voters(&mut network, &[1, 2, 3, 4]);
@@ -141,7 +141,7 @@ fn the_consent_of_a_learner_counts_once_it_votes_and_that_of_a_leaver_no_more() 
 #[test]
 fn an_observer_follows_and_its_suspicion_counts_for_nothing() {
     let mut network = switched(4, 2);
-    admit(&mut network, 4, Stage::Observing);
+    admit(&mut network, 4, LearnerStage::Observing);
     write(&mut network, &[0, 4]);
     assert!(has_role(&network, 4, ReplicaRole::Observer));
     network.kill(3);
@@ -158,7 +158,7 @@ fn an_observer_follows_and_its_suspicion_counts_for_nothing() {
 #[test]
 fn a_learner_is_not_ready_while_it_is_behind_or_has_lost_its_journal() {
     let mut network = switched(4, 3);
-    admit(&mut network, 4, Stage::CatchingUp);
+    admit(&mut network, 4, LearnerStage::CatchingUp);
     network.filter = Some(Box::new(|_, _, to, it| to != 4 || matches!(it, Message::Status(_))));
     for _ in 0..20 {
         write(&mut network, &[0]);
@@ -178,7 +178,7 @@ fn a_learner_is_not_ready_while_it_is_behind_or_has_lost_its_journal() {
 #[test]
 fn a_promoted_replica_with_its_disk_from_before_the_promotion_finds_that_it_was_rolled_back() {
     let mut network = switched(4, 4);
-    admit(&mut network, 4, Stage::CatchingUp);
+    admit(&mut network, 4, LearnerStage::CatchingUp);
     let old = network.node(4).disk.clone();
     pend_voters(&mut network, &[0, 1, 2, 3, 4]);
     all_enter(&mut network, 2);
@@ -229,7 +229,7 @@ fn a_primary_that_does_not_order_its_own_removal_is_replaced() {
 fn a_joiner_catches_up_from_the_genesis_when_no_replica_of_the_genesis_is_left() {
     let mut network = switched(4, 7);
     for leaver in 0..6 {
-        admit(&mut network, leaver + 4, Stage::CatchingUp);
+        admit(&mut network, leaver + 4, LearnerStage::CatchingUp);
         pend_voters(&mut network, &[leaver + 1, leaver + 2, leaver + 3, leaver + 4]);
         all_enter(&mut network, u64::from(leaver) + 2);
         network.run_until("it is removed", |it| has_role(it, leaver, ReplicaRole::Removed));
@@ -291,7 +291,7 @@ fn a_revoked_clients_request_leaves_the_queue_and_a_forward_loses_only_that_requ
 #[test]
 fn a_primary_that_leaves_out_a_notice_is_replaced() {
     let mut network = switched(4, 9);
-    admit(&mut network, 4, Stage::CatchingUp);
+    admit(&mut network, 4, LearnerStage::CatchingUp);
     let body = RequestBody::Submit {
         session: SessionId(1),
         number: RequestNumber(1),
@@ -370,7 +370,7 @@ fn writes_pause_for_less_than_300_ms_over_a_change_although_replicas_enter_the_e
 #[test]
 fn evidence_is_verified_with_the_members_of_its_own_epoch() {
     let mut network = switched(4, 11);
-    admit(&mut network, 4, Stage::CatchingUp);
+    admit(&mut network, 4, LearnerStage::CatchingUp);
     pend_voters(&mut network, &[0, 1, 2, 4]);
     all_enter(&mut network, 2);
     let (cluster, link) =

@@ -6,7 +6,7 @@ use crate::common;
 
 use common::cluster::PbftCluster;
 use common::fixture::{TICK_MS, limits};
-use conclave_engines::byzantine::message::Report;
+use conclave_engines::byzantine::message::ProgressReport;
 use conclave_engines::engine::Engine;
 use conclave_engines::pbft::message::Message;
 use conclave_protocol::membership::Limits;
@@ -165,7 +165,7 @@ fn a_replica_in_an_earlier_epoch_is_told_of_that_epochs_end_once_a_second() {
     network.run_ms(2_000);
     network.kill(3);
     let told = times_of(&mut network, 0, |message| matches!(message, Message::EpochEnd(_)));
-    let report = Report {
+    let report = ProgressReport {
         epoch: Epoch(0),
         view: View(0),
         active: true,

@@ -10,7 +10,7 @@
 use crate::common::cluster::PbftCluster;
 use crate::common::fixture::replica_key;
 use conclave_crypto::signature::Signed;
-use conclave_engines::byzantine::message::Report;
+use conclave_engines::byzantine::message::ProgressReport;
 use conclave_engines::engine::{Effect, Engine, Input, Reject};
 use conclave_engines::pbft::Pbft;
 use conclave_engines::pbft::message::Message;
@@ -46,7 +46,8 @@ fn of_view(network: &PbftCluster, view: u64, sequence: u64) -> Vec<(u16, Message
 fn reports(view: u64) -> [(u16, Message); 3] {
     let (epoch, view, none) = (Epoch(0), View(view), Sequence(0));
     let (stable, decided, executed) = (none, none, none);
-    let report = Report { epoch, view, active: false, stable, decided, executed, changes: vec![] };
+    let report =
+        ProgressReport { epoch, view, active: false, stable, decided, executed, changes: vec![] };
     OTHERS.map(|by| (by, Message::Status(report.clone())))
 }
 

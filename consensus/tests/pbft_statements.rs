@@ -17,7 +17,7 @@ use conclave_engines::engine::Engine;
 use conclave_engines::pbft::message::{Message, PrePrepare};
 use conclave_protocol::membership::Membership;
 use conclave_protocol::message::{
-    Batch, BlockHeader, Change, Checkpoint, CheckpointCertificate, CheckpointVote, EpochEnd,
+    Batch, BatchChange, BlockHeader, Checkpoint, CheckpointCertificate, CheckpointVote, EpochEnd,
 };
 use conclave_protocol::statements::certificate::{
     CommitCertificate, keys_of, verify_checkpoint, verify_commit_certificate,
@@ -195,7 +195,7 @@ fn a_message_that_names_another_batch_or_sender_than_its_own_is_refused() {
         Checkpoint { epoch: Epoch(0), height: Sequence(1), header: cluster, state_root: cluster };
     let vote = CheckpointVote { checkpoint, replica: ReplicaId(2) };
     network.send(0, 1, &Message::Checkpoint(Signed::sign(vote, &replica_key(0), &cluster)));
-    let Change::Rejoin(rejoin) = network.rejoin(2, 0, 1) else { unreachable!() };
+    let BatchChange::Rejoin(rejoin) = network.rejoin(2, 0, 1) else { unreachable!() };
     network.send(0, 1, &Message::Rejoin(rejoin));
     network.run_ms(10);
     let rejects = &network.node(1).rejects;
@@ -283,7 +283,7 @@ fn a_message_with_a_signature_of_another_statement_is_refused() {
     let Message::EpochEnd(end) = epoch_end(&network, |_, _, _| ()) else { panic!() };
     let mut end = end.as_ref().clone();
     end.certificate.signatures[0].1 = other;
-    let Change::Rejoin(later) = network.rejoin(3, 1, 1) else { unreachable!() };
+    let BatchChange::Rejoin(later) = network.rejoin(3, 1, 1) else { unreachable!() };
     for message in [
         Message::Prepare(vote),
         Message::ViewChange(change),

@@ -7,7 +7,7 @@ use conclave_engines::engine::{Engine, Reject};
 use conclave_engines::pbft::Pbft;
 use conclave_engines::pbft::message::Message;
 use conclave_protocol::engine_status::Reason;
-use conclave_protocol::message::{Batch, Change, Configure};
+use conclave_protocol::message::{Batch, BatchChange, Configure};
 use conclave_protocol::types::ReplicaId;
 use conclave_protocol::version::{ClusterVersion, Switch};
 use std::cell::Cell;
@@ -24,14 +24,14 @@ fn has_switched(network: &PbftCluster, ids: &[u16]) -> bool {
     ids.iter().all(|id| network.engine(*id).decode_context().progress.configuration.is_governed())
 }
 
-fn proposal(network: &PbftCluster, change: Change) -> Message {
+fn proposal(network: &PbftCluster, change: BatchChange) -> Message {
     let batch = Arc::new(Batch::new(network.wall(), true, Some(change), Vec::new()));
     network.forge().pre_prepare(0, 0, 1, &batch)
 }
 
-fn switch(network: &PbftCluster, ids: &[u16], leaves_behind: &[u16]) -> Change {
+fn switch(network: &PbftCluster, ids: &[u16], leaves_behind: &[u16]) -> BatchChange {
     let consents = ids.iter().map(|id| network.consent_of(*id, leaves_behind)).collect();
-    Change::Version(Switch { version: ClusterVersion::GOVERNED, consents })
+    BatchChange::Version(Switch { version: ClusterVersion::GOVERNED, consents })
 }
 
 fn decode(network: &PbftCluster, from: u16, message: &Message) -> Result<Message, Reject> {
@@ -60,7 +60,7 @@ fn backups_refuse_a_void_switch_a_forged_consent_and_a_change_above_the_version(
     assert!(of(switch(&network, &[0, 1, 2], &[3])).is_ok());
     assert!(matches!(of(switch(&network, &[0, 1, 2], &[])), Err(Reject::Protocol(_))));
     let (members, limits) = (network.genesis.membership.members.clone(), Default::default());
-    let configure = Change::Configure(Configure { pending: 1, members, limits });
+    let configure = BatchChange::Configure(Configure { pending: 1, members, limits });
     assert!(matches!(of(configure), Err(Reject::Protocol(_))));
     let mut forged = network.consent_of(0, &[]);
     forged.value.replica = ReplicaId(3);

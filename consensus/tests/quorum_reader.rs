@@ -2,15 +2,15 @@
 
 use conclave_client_core::quorum_reader::{Agreed, QuorumReader, Reach, ReadEvent};
 use conclave_consensus::host::{LedgerHost, Offence, ReadOutput, ReadPermission};
-use conclave_consensus::server::reads::{Read as WaitingRead, Reads};
+use conclave_consensus::server::reads::{QueuedRead as WaitingRead, Reads};
 use conclave_ledger::fixture::{self, block, open_session, submit};
 use conclave_ledger::memory_storage::MemoryStorage;
 use conclave_protocol::epoch_chain::MemberKeys;
 use conclave_protocol::fixture::{ADMIN, genesis, key};
 use conclave_protocol::frames::read_batch::{ReadBatch, ReadResult, Results};
-use conclave_protocol::frames::read_wire::{Answer, Question};
+use conclave_protocol::frames::read_wire::{Question, ReadAnswer};
 use conclave_protocol::kv::Transaction;
-use conclave_protocol::outcome::{Found, State};
+use conclave_protocol::outcome::{ReadOutcome, State};
 use conclave_protocol::quorum::Faults;
 use conclave_protocol::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use conclave_protocol::wire;
@@ -72,7 +72,7 @@ impl Client {
     }
 
     /// The reply of a voter that finds one of these bytes for each read.
-    fn answer(&mut self, voter: u16, height: u64, values: &[u8]) -> Answer {
+    fn answer(&mut self, voter: u16, height: u64, values: &[u8]) -> ReadAnswer {
         let Question { token, operations, .. } = self.question(voter);
         let digests = ReadBatch::decode(&operations).unwrap().digests;
         let results = values.iter().map(|value| ReadResult::Whole(vec![*value]));
@@ -81,7 +81,7 @@ impl Client {
         let answer =
             wire::encode(&Results { epoch: Epoch(0), members, results: results.collect() });
         let state = State { height: Sequence(height), timestamp: Timestamp(height), answer };
-        Answer { token, found: Found::State(state) }
+        ReadAnswer { token, found: ReadOutcome::State(state) }
     }
 
     fn reply(&mut self, voter: u16, height: u64, values: &[u8]) {
@@ -89,7 +89,7 @@ impl Client {
         self.receive(voter, answer);
     }
 
-    fn receive(&mut self, voter: u16, answer: Answer) {
+    fn receive(&mut self, voter: u16, answer: ReadAnswer) {
         self.reader.on_answer(ReplicaId(voter), answer, 1);
         self.poll();
     }
@@ -201,7 +201,7 @@ fn a_read_is_ordered_at_once_when_too_few_voters_can_reply() {
 
     let mut client = Client::reading(1);
     let token = client.question(0).token;
-    client.receive(0, Answer { token, found: Found::Elsewhere { leader: None } });
+    client.receive(0, ReadAnswer { token, found: ReadOutcome::Elsewhere { leader: None } });
     assert_eq!(client.asked(), [1, 2, 3]);
     client.reader.set_reach(ReplicaId(1), Unavailable);
     client.poll();
@@ -245,10 +245,10 @@ fn large_results_come_in_parts_and_are_charged_even_as_digests() {
     {
         assert!(matches!(charge, Offence::Read { result, .. } if result > reads * VALUE_BYTES));
         parts.push(reads);
-        client.receive(read.connection, Answer { token: read.question.token, found });
+        client.receive(read.connection, ReadAnswer { token: read.question.token, found });
     }
     assert_eq!(parts, [2, 2, 2, 2, 2, 2, 1, 1, 1]);
-    let found = client.agreed.into_iter().map(|(_, agreed)| Found::State(agreed.state));
+    let found = client.agreed.into_iter().map(|(_, agreed)| ReadOutcome::State(agreed.state));
     assert_eq!(found.collect::<Vec<_>>(), vec![expected; 5]);
 }
 

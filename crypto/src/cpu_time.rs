@@ -111,7 +111,7 @@ impl Purpose {
         let timed = stands_for.map(|sections| {
             let before = thread_time();
             let started = thread_time();
-            Timed { started, clock: started.saturating_sub(before), sections }
+            SectionStart { started, clock: started.saturating_sub(before), sections }
         });
         Section { purpose: self, outer, timed, _on_this_thread: PhantomData }
     }
@@ -130,14 +130,14 @@ impl Purpose {
 pub struct Section {
     purpose: Purpose,
     outer: Option<Purpose>,
-    timed: Option<Timed>,
+    timed: Option<SectionStart>,
     /// Its clock is that of the thread that began it.
     _on_this_thread: PhantomData<*const ()>,
 }
 
 /// The notes taken at the start of a timed section.
 #[derive(Clone, Copy, Debug)]
-struct Timed {
+struct SectionStart {
     started: u64,
     /// The time that reading the clock took just before, which depends on what else the processor does.
     clock: u64,
@@ -148,7 +148,7 @@ struct Timed {
 impl Drop for Section {
     fn drop(&mut self) {
         CURRENT.set(self.outer);
-        let Some(Timed { started, clock, sections }) = self.timed else { return };
+        let Some(SectionStart { started, clock, sections }) = self.timed else { return };
         let took = thread_time().saturating_sub(started).saturating_sub(clock);
         let all = took * u64::from(sections);
         SPENT[self.purpose as usize].fetch_add(all, Ordering::Relaxed);

@@ -20,7 +20,7 @@ use curve25519_dalek::edwards::EdwardsPoint;
 
 /// A signature for [`verify_each`] to check.
 #[derive(Debug, Clone, Copy)]
-pub struct Claim<'a> {
+pub struct SignatureClaim<'a> {
     /// The key that is said to have signed.
     pub key: VerifyingKey,
     /// The message that is said to be signed: the bytes of these parts one after another.
@@ -40,7 +40,7 @@ pub fn verify_bytes(key: &[u8], message: &[u8], signature: &[u8]) -> bool {
 
 /// Returns for each claim whether [`VerifyingKey::verify`] accepts it. Many claims together cost less than one by one.
 #[must_use]
-pub fn verify_each(claims: &[Claim<'_>]) -> Vec<bool> {
+pub fn verify_each(claims: &[SignatureClaim<'_>]) -> Vec<bool> {
     #[cfg(feature = "simulation")]
     if crate::simulation::simulates_signatures() {
         return claims
@@ -50,8 +50,9 @@ pub fn verify_each(claims: &[Claim<'_>]) -> Vec<bool> {
     }
     let _time = Purpose::Verifying.begin_long();
     count_checked(claims.len() as u64);
-    let compute =
-        |claim: &Claim<'_>| computed_r(claim.key.dalek(), &claim.message, &claim.signature);
+    let compute = |claim: &SignatureClaim<'_>| {
+        computed_r(claim.key.dalek(), &claim.message, &claim.signature)
+    };
     let computed: Vec<Option<EdwardsPoint>> = claims.iter().map(compute).collect();
     let points: Vec<EdwardsPoint> =
         computed.iter().copied().map(Option::unwrap_or_default).collect();

@@ -4,7 +4,7 @@
 //! Where dalek's lenient verification accepts a case, the test shows that, so that the case is known to matter.
 #![allow(clippy::unwrap_used, reason = "in a test, an unwrap that fails is the test that fails")]
 
-use conclave_crypto::strict::{Claim, verify_each};
+use conclave_crypto::strict::{SignatureClaim, verify_each};
 use conclave_crypto::{KeyCache, KeyError, PublicKey, Signature, SignatureError, VerifyingKey};
 use curve25519_dalek::constants::EIGHT_TORSION;
 use curve25519_dalek::edwards::{CompressedEdwardsY, EdwardsPoint};
@@ -62,9 +62,9 @@ fn judge(a: &[u8; 32], message: &[u8], signature: &Signature) -> Result<(), Sign
     assert_eq!(answer.is_ok(), strict.is_ok(), "{key:?} {signature:?}");
     let (other, beside) = (good.verifying(), good.sign(b"beside"));
     let claims = [
-        Claim { key: other, message: [b"bes", b"ide"], signature: beside },
-        Claim { key, message: [message, &[]], signature: *signature },
-        Claim { key: other, message: [b"beside", b"s"], signature: beside },
+        SignatureClaim { key: other, message: [b"bes", b"ide"], signature: beside },
+        SignatureClaim { key, message: [message, &[]], signature: *signature },
+        SignatureClaim { key: other, message: [b"beside", b"s"], signature: beside },
     ];
     assert_eq!(verify_each(&claims), [true, answer.is_ok(), false], "{key:?} {signature:?}");
     // So many checks make a key busy, and the last ones use its table.

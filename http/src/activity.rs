@@ -8,11 +8,11 @@ use std::time::Instant;
 use crate::limits::{Limits, STEP_BYTES};
 
 /// The state of one connection.
-pub(crate) struct Activity(Mutex<State>);
+pub(crate) struct Activity(Mutex<ActivityState>);
 
-struct State {
+struct ActivityState {
     requests: usize,
-    waits: BTreeMap<u64, Waiting>,
+    waits: BTreeMap<u64, CallerWait>,
     next_wait: u64,
     /// When the connection last opened, completed a step, or ended a request.
     moved_at: Instant,
@@ -21,7 +21,7 @@ struct State {
 }
 
 #[derive(Clone, Copy)]
-struct Waiting {
+struct CallerWait {
     since: Instant,
     is_long_lived: bool,
 }
@@ -40,7 +40,8 @@ pub(crate) struct Wait {
 impl Activity {
     pub(crate) fn new(now: Instant) -> Arc<Self> {
         let waits = BTreeMap::new();
-        let state = State { requests: 0, waits, next_wait: 0, moved_at: now, moved_bytes: 0 };
+        let state =
+            ActivityState { requests: 0, waits, next_wait: 0, moved_at: now, moved_bytes: 0 };
         Arc::new(Self(Mutex::new(state)))
     }
 
@@ -80,9 +81,9 @@ impl Activity {
     }
 }
 
-impl State {
+impl ActivityState {
     /// The streams of HTTP/2 share a link, so one may wait while the others move.
-    fn stalled_since(&self, waiting: &Waiting) -> Option<Instant> {
+    fn stalled_since(&self, waiting: &CallerWait) -> Option<Instant> {
         (!waiting.is_long_lived).then(|| waiting.since.max(self.moved_at))
     }
 }
@@ -92,7 +93,7 @@ impl InFlight {
         let mut state = self.0.0.lock();
         let id = state.next_wait;
         state.next_wait += 1;
-        state.waits.insert(id, Waiting { since, is_long_lived });
+        state.waits.insert(id, CallerWait { since, is_long_lived });
         Wait { request: Arc::clone(self), id, bytes: 0 }
     }
 }

@@ -21,9 +21,9 @@ pub struct Connections<C: Hash + Eq> {
     next_id: AtomicU64,
 }
 
-type Table<C> = Mutex<HashMap<C, HashMap<u64, Entry<C>>>>;
+type Table<C> = Mutex<HashMap<C, HashMap<u64, ConnectionEntry<C>>>>;
 
-struct Entry<C: Hash + Eq> {
+struct ConnectionEntry<C: Hash + Eq> {
     activity: Arc<Activity>,
     _permit: Permit<C>,
     /// Dropping it displaces the connection.
@@ -61,7 +61,7 @@ impl<C: Clone + Hash + Eq + Send + Sync + 'static> Connections<C> {
         let (activity, (_keeps_open, displaced)) =
             (Activity::new(Instant::now()), oneshot::channel());
         let (id, open) = (self.next_id.fetch_add(1, Ordering::Relaxed), Arc::clone(&self.open));
-        let entry = Entry { activity: Arc::clone(&activity), _permit, _keeps_open };
+        let entry = ConnectionEntry { activity: Arc::clone(&activity), _permit, _keeps_open };
         open.lock().entry(caller.clone()).or_default().insert(id, entry);
         Some(Connection {
             activity,
@@ -110,7 +110,7 @@ impl Drop for Connection {
     }
 }
 
-fn quietest_of<C: Hash + Eq>(held: &HashMap<u64, Entry<C>>) -> Option<u64> {
+fn quietest_of<C: Hash + Eq>(held: &HashMap<u64, ConnectionEntry<C>>) -> Option<u64> {
     let quiet = held.iter().filter_map(|(id, it)| Some((it.activity.quiet_since()?, *id)));
     quiet.min().map(|(_, id)| id)
 }

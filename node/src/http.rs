@@ -8,7 +8,7 @@ pub(crate) mod rejoin;
 pub(crate) mod snapshot;
 
 use crate::metrics::text_while_starting;
-use crate::runtime::Shared;
+use crate::runtime::NodeState;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::header::{CONNECTION, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
@@ -37,15 +37,15 @@ const STARTING: &str = "the node is starting";
 
 /// The run that HTTP reports on; there is none while the node starts.
 #[derive(Clone, Default)]
-pub struct CurrentRun(Arc<Mutex<Option<Arc<Shared>>>>);
+pub struct CurrentRun(Arc<Mutex<Option<Arc<NodeState>>>>);
 
 impl CurrentRun {
     /// Shows this run from now on, or none.
-    pub fn show(&self, shared: Option<&Arc<Shared>>) {
+    pub fn show(&self, shared: Option<&Arc<NodeState>>) {
         *self.0.lock() = shared.cloned();
     }
 
-    fn get(&self) -> Result<Arc<Shared>, (StatusCode, String)> {
+    fn get(&self) -> Result<Arc<NodeState>, (StatusCode, String)> {
         let current_run = self.0.lock().clone();
         current_run.ok_or((StatusCode::SERVICE_UNAVAILABLE, format!("{STARTING}\n")))
     }

@@ -38,7 +38,7 @@ pub(crate) use set_aside::{remove_surplus, set_aside};
 pub(crate) use thread::JournalHelp;
 pub use thread::{JournalMetrics, JournalThread};
 
-use crate::storage::{Cause, Kind, Layered, OpenError, RocksStorage, SharedResources};
+use crate::storage::{Kind, Layered, OpenError, RocksStorage, SharedResources, StorageCause};
 use conclave_crypto::digest::Digest;
 use conclave_engines::durability_gate::{JournalWrite, WriteNumber};
 use conclave_engines::engine::{JournalKey, Record};
@@ -49,7 +49,7 @@ use encoding::{
     KEY_CLOSED, KEY_END, KEY_LOG, KEY_LOG_BYTES, KEY_NAMED, KEY_NUMBER, KEY_TRUNCATED, batch,
     decode_key, decode_payload, encode_key, payload_bytes,
 };
-use log::{Expected, Format, Log, Replay};
+use log::{ExpectedLog, Format, Log, Replay};
 use rand::RngExt as _;
 use ring::Ring;
 use std::io::ErrorKind;
@@ -110,7 +110,7 @@ impl JournalError {
             JournalError::Open(error) => {
                 matches!(error, OpenError::Missing { .. } | OpenError::Corrupt { .. })
             }
-            JournalError::Storage(error) => Cause::of(&error.reason) == Cause::Damage,
+            JournalError::Storage(error) => StorageCause::of(&error.reason) == StorageCause::Damage,
         }
     }
 }
@@ -491,14 +491,14 @@ fn stored_u64(
         .map_err(|_| JournalError::Malformed("a number that is not 8 bytes".to_owned()))
 }
 
-fn expected_log(storage: &RocksStorage) -> Result<Expected, JournalError> {
+fn expected_log(storage: &RocksStorage) -> Result<ExpectedLog, JournalError> {
     let id = storage.get(Table::Meta, KEY_LOG)?;
     let id = id.and_then(|id| <[u8; 8]>::try_from(id.as_slice()).ok());
     let id = id.ok_or_else(|| JournalError::Malformed("no id of its log".to_owned()))?;
     let bytes = stored_u64(storage, Table::Meta, KEY_LOG_BYTES)?;
     let flushed = number_of(storage)?;
     let is_closed = stored_u64(storage, Table::Journal, KEY_CLOSED)? == Some(flushed);
-    Ok(Expected { id, flushed, bytes, is_closed })
+    Ok(ExpectedLog { id, flushed, bytes, is_closed })
 }
 
 /// Turns an error in reading the log into that of the journal at `path`.

@@ -96,7 +96,7 @@ struct PhaseName {
 
 /// The bytes and frames that the transport sent to peers and clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Sent {
+pub struct SentTraffic {
     /// Bytes of frames.
     pub bytes: u64,
     /// Frames, each a message to one receiver.
@@ -508,7 +508,7 @@ impl Metrics {
 
     /// All metrics as text.
     #[must_use]
-    pub fn text(&self, sent: Sent) -> String {
+    pub fn text(&self, sent: SentTraffic) -> String {
         let process = ProcessUse::now();
         #[expect(clippy::cast_precision_loss, reason = "a metric; 2^53 µs are 285 years")]
         self.cpu_seconds.inc_by((process.cpu_us as f64 / 1e6 - self.cpu_seconds.get()).max(0.0));
@@ -571,14 +571,14 @@ pub fn set_total(counter: &Counter, total: u64) {
 
 /// Numbers that other threads read without a lock.
 #[derive(Debug, Default)]
-pub struct Progress {
+pub struct ProgressGauges {
     /// Executed height.
     pub height: AtomicU64,
     /// The height from which on the ledger has all blocks. It is 1, except after a state transfer or pruning.
     pub first_block: AtomicU64,
 }
 
-impl Progress {
+impl ProgressGauges {
     /// Executed height.
     pub fn height(&self) -> u64 {
         self.height.load(Ordering::Relaxed)

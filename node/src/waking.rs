@@ -18,27 +18,27 @@ use std::ops::{Deref, DerefMut};
 use std::time::{Duration, Instant};
 
 /// The content of a queue, for which its owner waits.
-pub(crate) trait Work {
+pub(crate) trait WorkQueue {
     /// Whether there is nothing to do.
     fn is_empty(&self) -> bool;
 }
 
 /// The queue and whether its owner sleeps.
 pub(crate) struct Waking<Q> {
-    state: Mutex<State<Q>>,
+    state: Mutex<WakingState<Q>>,
     ready: Condvar,
     /// Wakes the threads that wait until something is taken from the queue.
     taken: Condvar,
 }
 
-struct State<Q> {
+struct WakingState<Q> {
     queue: Q,
     asleep: bool,
     closed: bool,
 }
 
 /// The queue, locked.
-pub(crate) struct Locked<'a, Q>(MutexGuard<'a, State<Q>>);
+pub(crate) struct Locked<'a, Q>(MutexGuard<'a, WakingState<Q>>);
 
 impl<Q> Deref for Locked<'_, Q> {
     type Target = Q;
@@ -54,13 +54,13 @@ impl<Q> DerefMut for Locked<'_, Q> {
     }
 }
 
-impl<Q: Work> Waking<Q> {
+impl<Q: WorkQueue> Waking<Q> {
     pub(crate) fn new(queue: Q) -> Self {
-        let state = State { queue, asleep: false, closed: false };
+        let state = WakingState { queue, asleep: false, closed: false };
         Self { state: Mutex::new(state), ready: Condvar::new(), taken: Condvar::new() }
     }
 
-    fn state(&self) -> MutexGuard<'_, State<Q>> {
+    fn state(&self) -> MutexGuard<'_, WakingState<Q>> {
         // A queue stays whole under a panic of another thread: every change is one push or pop.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -104,7 +104,7 @@ impl<Q: Work> Waking<Q> {
         &self,
         item: T,
         add: impl FnOnce(&mut Q, T) -> Result<(), T>,
-    ) -> Result<MutexGuard<'_, State<Q>>, T> {
+    ) -> Result<MutexGuard<'_, WakingState<Q>>, T> {
         let mut state = self.state();
         if state.closed {
             return Err(item);

@@ -16,7 +16,7 @@ use shuttle::thread;
 use std::sync::Arc;
 use std::time::Duration;
 use sync::{Condvar, Mutex};
-use waking::{Waking, Work};
+use waking::{Waking, WorkQueue};
 
 const PRODUCERS: u8 = 2;
 const EACH: u8 = 2;
@@ -24,7 +24,7 @@ const EACH: u8 = 2;
 #[derive(Default)]
 struct Queue(Vec<u8>);
 
-impl Work for Queue {
+impl WorkQueue for Queue {
     fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -11,10 +11,10 @@ use conclave_crypto::versions::WireProtocol;
 use conclave_engines::byzantine::EngineConfig;
 use conclave_engines::pbft::Pbft;
 use conclave_node::server::{self, EngineStart, LostJournal, Shutdown};
-use conclave_protocol::frames::read_wire::{self, Answer, Consistency, Question};
+use conclave_protocol::frames::read_wire::{self, Consistency, Question, ReadAnswer};
 use conclave_protocol::frames::seal_wire;
 use conclave_protocol::kv::{Operation, Transaction};
-use conclave_protocol::outcome::Found;
+use conclave_protocol::outcome::ReadOutcome;
 use conclave_protocol::wire::FRAME_BYTES_MAX;
 use quinn::{Connection, Endpoint, RecvStream, SendStream};
 use std::collections::BTreeSet;
@@ -79,8 +79,8 @@ impl Client {
         while seal_wire::is_in(&frame) {
             frame = next(&mut self.answers).await;
         }
-        let Answer { token, found } = read_wire::decode(&frame, FRAME_BYTES_MAX).unwrap();
-        assert!(matches!(found, Found::State(_)), "{found:?}");
+        let ReadAnswer { token, found } = read_wire::decode(&frame, FRAME_BYTES_MAX).unwrap();
+        assert!(matches!(found, ReadOutcome::State(_)), "{found:?}");
         token
     }
 }

@@ -4,7 +4,7 @@ use super::check::Violation;
 use super::plan::{Options, Plan, RunKind};
 use super::requests;
 use super::story::HasStories;
-use super::world::{Outcome, World, collusion};
+use super::world::{RunOutcome, World, collusion};
 use conclave_crypto::simulation;
 use conclave_engines::pbft::Pbft;
 use conclave_engines::raft::family::Family;
@@ -37,13 +37,13 @@ fn catch_panics() {
 
 /// Runs a seed.
 #[must_use]
-pub fn seed(seed: u64, options: &Options) -> Outcome {
+pub fn seed(seed: u64, options: &Options) -> RunOutcome {
     traced(seed, options, None)
 }
 
 /// Runs a seed and writes what happens, a line each.
 #[must_use]
-pub fn traced(seed: u64, options: &Options, trace: Option<Box<dyn Write>>) -> Outcome {
+pub fn traced(seed: u64, options: &Options, trace: Option<Box<dyn Write>>) -> RunOutcome {
     match RunKind::of(seed, options) {
         RunKind::Requests => {
             simulated(true, options.mistake, || requests::play(seed, options.protocol, trace))
@@ -58,7 +58,7 @@ fn colluding(
     colluders: u16,
     options: &Options,
     trace: Option<Box<dyn Write>>,
-) -> Outcome {
+) -> RunOutcome {
     simulated(true, options.mistake, || match options.protocol {
         EngineKind::Tendermint => collusion::play::<Tendermint>(seed, colluders, trace, panicked),
         _ => collusion::play::<Pbft>(seed, colluders, trace, panicked),
@@ -71,7 +71,7 @@ pub fn planned(
     plan: Plan,
     mistake: Option<&'static str>,
     trace: Option<Box<dyn Write>>,
-) -> Outcome {
+) -> RunOutcome {
     simulated(plan.keyed, mistake, || match plan.protocol {
         EngineKind::Pbft => play::<Pbft>(plan, trace),
         EngineKind::Tendermint => play::<Tendermint>(plan, trace),
@@ -80,14 +80,18 @@ pub fn planned(
 }
 
 /// Runs with keyed hashes or real signatures, and with a planted mistake.
-fn simulated(keyed: bool, mistake: Option<&'static str>, run: impl FnOnce() -> Outcome) -> Outcome {
+fn simulated(
+    keyed: bool,
+    mistake: Option<&'static str>,
+    run: impl FnOnce() -> RunOutcome,
+) -> RunOutcome {
     simulation::simulate_cryptography(keyed);
     simulation::make(mistake);
     let _ = simulation::take_marks();
     let outcome = quietly(run);
     simulation::simulate_cryptography(false);
     simulation::make(None);
-    outcome.unwrap_or_else(|violation| Outcome {
+    outcome.unwrap_or_else(|violation| RunOutcome {
         violation: Some(violation),
         hash: 0,
         marks: simulation::take_marks(),
@@ -99,7 +103,7 @@ fn simulated(keyed: bool, mistake: Option<&'static str>, run: impl FnOnce() -> O
     })
 }
 
-fn play<E: HasStories>(plan: Plan, trace: Option<Box<dyn Write>>) -> Outcome {
+fn play<E: HasStories>(plan: Plan, trace: Option<Box<dyn Write>>) -> RunOutcome {
     let mut world = World::<E>::new(plan);
     if let Some(trace) = trace {
         world.fabric.trace.write_to(trace);

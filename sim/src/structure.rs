@@ -16,7 +16,7 @@ pub(crate) struct Field {
     pub(crate) name: Name,
     /// The name of its variant, if it is an enum.
     pub(crate) variant: Option<Name>,
-    pub(crate) form: Form,
+    pub(crate) form: FieldForm,
     pub(crate) depth: usize,
     /// Its bytes in the message.
     pub(crate) at: Range<usize>,
@@ -24,7 +24,7 @@ pub(crate) struct Field {
 
 /// The beginning of a field's encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Form {
+pub(crate) enum FieldForm {
     /// An integer or a flag, and nothing else.
     Number,
     /// Eight bytes that count its items.
@@ -101,7 +101,7 @@ impl Walker {
 
     fn named<T: Serialize + ?Sized>(&mut self, name: Name, value: &T) -> fmt::Result {
         let (index, at, kind) = (self.fields.len(), self.offset..self.offset, type_of::<T>());
-        let (variant, form) = (None, Form::Other);
+        let (variant, form) = (None, FieldForm::Other);
         self.fields.push(Field { kind, name, variant, form, depth: self.depth, at });
         self.depth += 1;
         value.serialize(&mut *self)?;
@@ -120,7 +120,7 @@ impl Walker {
     }
 
     /// Counts the first bytes of the field that has just begun.
-    fn begin(&mut self, form: Form, bytes: usize) -> Result<&mut Self, fmt::Error> {
+    fn begin(&mut self, form: FieldForm, bytes: usize) -> Result<&mut Self, fmt::Error> {
         self.fields.last_mut().ok_or(fmt::Error)?.form = form;
         self.offset += bytes;
         Ok(self)
@@ -128,14 +128,14 @@ impl Walker {
 
     fn variant(&mut self, name: Name) -> Result<&mut Self, fmt::Error> {
         self.fields.last_mut().ok_or(fmt::Error)?.variant = Some(name);
-        self.begin(Form::Variant, 4)
+        self.begin(FieldForm::Variant, 4)
     }
 }
 
 macro_rules! numbers {
     ($($method:ident: $type:ty),*) => {$(
         fn $method(self, _: $type) -> fmt::Result {
-            self.begin(Form::Number, size_of::<$type>()).map(drop)
+            self.begin(FieldForm::Number, size_of::<$type>()).map(drop)
         }
     )*};
 }
@@ -162,7 +162,7 @@ impl ser::Serializer for &mut Walker {
     }
 
     fn serialize_char(self, value: char) -> fmt::Result {
-        self.begin(Form::Other, value.len_utf8()).map(drop)
+        self.begin(FieldForm::Other, value.len_utf8()).map(drop)
     }
 
     fn serialize_str(self, value: &str) -> fmt::Result {
@@ -170,15 +170,15 @@ impl ser::Serializer for &mut Walker {
     }
 
     fn serialize_bytes(self, value: &[u8]) -> fmt::Result {
-        self.begin(Form::Other, 8 + value.len()).map(drop)
+        self.begin(FieldForm::Other, 8 + value.len()).map(drop)
     }
 
     fn serialize_none(self) -> fmt::Result {
-        self.begin(Form::Optional, 1).map(drop)
+        self.begin(FieldForm::Optional, 1).map(drop)
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> fmt::Result {
-        self.begin(Form::Optional, 1)?.field(value)
+        self.begin(FieldForm::Optional, 1)?.field(value)
     }
 
     fn serialize_unit(self) -> fmt::Result {
@@ -208,7 +208,7 @@ impl ser::Serializer for &mut Walker {
     }
 
     fn serialize_seq(self, _: Option<usize>) -> Result<Self, fmt::Error> {
-        self.begin(Form::List, 8)
+        self.begin(FieldForm::List, 8)
     }
 
     fn serialize_tuple(self, _: usize) -> Result<Self, fmt::Error> {
@@ -230,7 +230,7 @@ impl ser::Serializer for &mut Walker {
     }
 
     fn serialize_map(self, _: Option<usize>) -> Result<Self, fmt::Error> {
-        self.begin(Form::Other, 8)
+        self.begin(FieldForm::Other, 8)
     }
 
     fn serialize_struct(self, _: Name, _: usize) -> Result<Self, fmt::Error> {
@@ -288,7 +288,7 @@ mod tests {
         let found: Vec<_> = structure.all().collect();
         assert_eq!(found, [(41..49, Sequence(7)), (50..58, Sequence(9))]);
         let forms: Vec<_> = structure.children(0).map(|it| structure.fields[it].form).collect();
-        assert_eq!(forms, [Form::Other, Form::List, Form::Number]);
+        assert_eq!(forms, [FieldForm::Other, FieldForm::List, FieldForm::Number]);
         assert_eq!(structure.children(1).count(), 0);
     }
 }

@@ -15,9 +15,9 @@ pub enum ToClient {
     /// The news of an epoch.
     Announcement(Box<Announcement>),
     /// The reply to a read.
-    Read(read_wire::Answer),
+    Read(read_wire::ReadAnswer),
     /// A report of a feed.
-    Report(feed_wire::Report),
+    Report(feed_wire::FeedReport),
     /// The reply to a query about blocks.
     Browse(browse_wire::Frame<browse_wire::Reply>),
 }
@@ -29,7 +29,7 @@ impl ToClient {
         if browse_wire::is_in(bytes) {
             browse_wire::Frame::decode(bytes, FRAME_BYTES_MAX).ok().map(Self::Browse)
         } else if feed_wire::is_in(bytes) {
-            feed_wire::Report::decode(bytes).ok().map(Self::Report)
+            feed_wire::FeedReport::decode(bytes).ok().map(Self::Report)
         } else if epoch_wire::is_in(bytes) {
             Announcement::decode(bytes).ok().map(Box::new).map(Self::Announcement)
         } else if read_wire::is_in(bytes) {

@@ -5,7 +5,7 @@
 use conclave_protocol::protocols::{EngineKind, Relative};
 use conclave_sim::plan::{Attackers, Length, Options, StoryChoice, Switch};
 use conclave_sim::run;
-use conclave_sim::world::Outcome;
+use conclave_sim::world::RunOutcome;
 
 /// The seeds that are tried if the stored one misses.
 const SEARCHED_MAX: u64 = 2_000;
@@ -70,7 +70,7 @@ fn a_candidate_with_an_outdated_timeout_does_not_outbid_the_others_for_ever() {
 }
 
 /// The first run that reaches this mark. If the given seed no longer does, others are tried. Every property must hold in all.
-fn reaching(mark: &str, seed: u64, options: &Options) -> Outcome {
+fn reaching(mark: &str, seed: u64, options: &Options) -> RunOutcome {
     for seed in [seed].into_iter().chain(0..SEARCHED_MAX) {
         let (outcome, command) =
             (run::seed(seed, options), format!("run --seed {seed}{}", options.arguments()));

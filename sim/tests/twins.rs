@@ -3,20 +3,26 @@
 
 use conclave_protocol::protocols::EngineKind;
 use conclave_sim::twins::choice::{Scenario, Space};
-use conclave_sim::twins::hunt::{FINDINGS_MAX, Found, Which, hunt};
+use conclave_sim::twins::hunt::{FINDINGS_MAX, TwinsHuntResult, Which, hunt};
 use conclave_sim::twins::play;
 
-fn run(replicas: u16, twins: u16, rounds: usize, which: Which) -> Found {
+fn run(replicas: u16, twins: u16, rounds: usize, which: Which) -> TwinsHuntResult {
     run_with(EngineKind::Pbft, replicas, twins, rounds, which)
 }
 
-fn run_with(protocol: EngineKind, replicas: u16, twins: u16, rounds: usize, which: Which) -> Found {
+fn run_with(
+    protocol: EngineKind,
+    replicas: u16,
+    twins: u16,
+    rounds: usize,
+    which: Which,
+) -> TwinsHuntResult {
     let jobs = std::thread::available_parallelism().map_or(1, usize::from);
     let space = Space::new(replicas, twins, rounds).unwrap();
     hunt(protocol, &space, which, jobs, &|_, _| ())
 }
 
-fn hold(found: &Found) {
+fn hold(found: &TwinsHuntResult) {
     let lines: Vec<String> = found
         .findings
         .iter()

@@ -21,7 +21,7 @@ const PER_BLOCK: Duration = Duration::from_millis(20);
 
 /// The value and the version of a key in one replica's ledger.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Stored {
+pub struct AuditedValue {
     /// Its value.
     pub value: Vec<u8>,
     /// How often it was written.
@@ -34,7 +34,7 @@ pub struct Ledger {
     /// Header and results of each block, by height.
     pub blocks: BTreeMap<Vec<u8>, Vec<u8>>,
     /// The key-value store.
-    pub state: BTreeMap<Vec<u8>, Stored>,
+    pub state: BTreeMap<Vec<u8>, AuditedValue>,
 }
 
 /// Waits until the cluster is idle, stops the replicas, and checks each ledger: it verifies, its blocks and its state
@@ -131,14 +131,14 @@ pub fn read(node: &Node) -> Ledger {
             .unwrap_or_else(|error| panic!("{}: {error}", path.display()))
     };
     let state = rows(Table::Store).into_iter().map(|(key, row)| {
-        let stored = kv::Stored::parse(&row).unwrap_or_else(|error| panic!("{error}"));
-        (key, Stored { value: stored.value.to_vec(), version: stored.version })
+        let stored = kv::StoredValue::parse(&row).unwrap_or_else(|error| panic!("{error}"));
+        (key, AuditedValue { value: stored.value.to_vec(), version: stored.version })
     });
     Ledger { blocks: rows(Table::Blocks).into_iter().collect(), state: state.collect() }
 }
 
 #[track_caller]
-fn contains(node: &Node, state: &BTreeMap<Vec<u8>, Stored>, acknowledged: &Acknowledged) {
+fn contains(node: &Node, state: &BTreeMap<Vec<u8>, AuditedValue>, acknowledged: &Acknowledged) {
     for (key, written) in &acknowledged.writes {
         let name = String::from_utf8_lossy(key);
         let stored = state.get(key).unwrap_or_else(|| {

@@ -1,6 +1,6 @@
 //! A testnet of real processes.
 
-use crate::command::{self, Outcome};
+use crate::command::{self, CommandOutcome};
 use crate::hosts::{self, Network};
 use crate::node::Node;
 use crate::{binaries, wait};
@@ -124,7 +124,7 @@ pub struct Cluster {
     will_switch: AtomicBool,
     directory: Option<TempDir>,
     network: Network,
-    _turn: Turn,
+    _turn: ClusterPermit,
 }
 
 impl Cluster {
@@ -149,7 +149,7 @@ impl Cluster {
     /// If `conclave-node testnet` fails.
     #[must_use]
     pub fn generate(setup: &Setup) -> Self {
-        let turn = Turn::take();
+        let turn = ClusterPermit::take();
         let directory = directory(setup.in_memory);
         let network = Network::take();
         let hosts: Vec<_> = (0..setup.replicas).map(|i| network.host(i)).collect();
@@ -174,7 +174,7 @@ impl Cluster {
     #[must_use]
     pub fn released(archive: &Path) -> Self {
         let network = hosts::take_released();
-        let turn = Turn::take();
+        let turn = ClusterPermit::take();
         Self::in_directory(unpack(archive), network, turn)
     }
 
@@ -185,7 +185,7 @@ impl Cluster {
     /// If it cannot be unpacked or changed.
     #[must_use]
     pub fn released_elsewhere(archive: &Path) -> Self {
-        let turn = Turn::take();
+        let turn = ClusterPermit::take();
         let (directory, network) = (unpack(archive), Network::take());
         let address =
             |id: usize, offset: u16| format!("\"{}:{}\"", network.host(id), BASE_PORT + offset);
@@ -211,7 +211,7 @@ impl Cluster {
     }
 
     /// The cluster whose homes lie in `net` of this directory. The members file of replica 0 says which of them vote.
-    fn in_directory(directory: TempDir, network: Network, turn: Turn) -> Self {
+    fn in_directory(directory: TempDir, network: Network, turn: ClusterPermit) -> Self {
         let base = directory.path().join("net");
         let genesis = conclave_config::genesis::load(base.join("genesis.toml")).expect("a genesis");
         let members = MembersFile::of_home(base.join("node0"), &genesis).expect("a valid file");
@@ -282,13 +282,18 @@ impl Cluster {
 
     /// Runs `conclave` as a client.
     #[track_caller]
-    pub fn conclave(&self, client: usize, arguments: &[&str]) -> Outcome {
+    pub fn conclave(&self, client: usize, arguments: &[&str]) -> CommandOutcome {
         self.conclave_with_input(client, arguments, "")
     }
 
     /// Runs `conclave` as a client with text on its standard input.
     #[track_caller]
-    pub fn conclave_with_input(&self, client: usize, arguments: &[&str], input: &str) -> Outcome {
+    pub fn conclave_with_input(
+        &self,
+        client: usize,
+        arguments: &[&str],
+        input: &str,
+    ) -> CommandOutcome {
         let home = self.client_home(client);
         let home = home.to_string_lossy();
         let mut words = vec!["--home", &home];
@@ -494,12 +499,12 @@ pub(crate) fn http_address(home: &Path) -> SocketAddr {
 
 /// The right to run a cluster, of which [`CLUSTERS_MAX`] exist at one time.
 #[derive(Debug)]
-struct Turn;
+struct ClusterPermit;
 
 static RUNNING: Mutex<usize> = Mutex::new(0);
 static ENDED: Condvar = Condvar::new();
 
-impl Turn {
+impl ClusterPermit {
     fn take() -> Self {
         let mut running = RUNNING.lock();
         while *running >= CLUSTERS_MAX {
@@ -510,7 +515,7 @@ impl Turn {
     }
 }
 
-impl Drop for Turn {
+impl Drop for ClusterPermit {
     fn drop(&mut self) {
         *RUNNING.lock() -= 1;
         ENDED.notify_one();

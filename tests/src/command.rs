@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// The output and the exit code of a program.
 #[derive(Clone, Debug)]
-pub struct Outcome {
+pub struct CommandOutcome {
     /// The command line.
     pub command: String,
     /// Its exit code; -1 when a signal ended it.
@@ -20,7 +20,7 @@ pub struct Outcome {
     pub stderr: String,
 }
 
-impl Outcome {
+impl CommandOutcome {
     /// Requires this exit code.
     ///
     /// # Panics
@@ -94,7 +94,10 @@ fn is_log_line(line: &str) -> bool {
 /// # Panics
 /// If it cannot be started or does not end.
 #[track_caller]
-pub fn run<A: AsRef<OsStr>>(program: &Path, arguments: impl IntoIterator<Item = A>) -> Outcome {
+pub fn run<A: AsRef<OsStr>>(
+    program: &Path,
+    arguments: impl IntoIterator<Item = A>,
+) -> CommandOutcome {
     run_with_input(program, arguments, "", wait::DEADLINE)
 }
 
@@ -108,7 +111,7 @@ pub fn run_with_input<A: AsRef<OsStr>>(
     arguments: impl IntoIterator<Item = A>,
     input: &str,
     limit: Duration,
-) -> Outcome {
+) -> CommandOutcome {
     let arguments: Vec<_> = arguments.into_iter().map(|a| a.as_ref().to_os_string()).collect();
     let words: Vec<_> = arguments.iter().map(|word| word.to_string_lossy()).collect();
     let command =
@@ -144,7 +147,7 @@ pub fn run_with_input<A: AsRef<OsStr>>(
         }
         std::thread::sleep(Duration::from_millis(5));
     };
-    Outcome {
+    CommandOutcome {
         command,
         code: status.code().unwrap_or(-1),
         stdout: stdout.join().expect("reads only"),

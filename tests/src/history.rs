@@ -1,15 +1,15 @@
 //! The histories of real clients, which they write as JSON lines (`conclave bench --history`).
 
-use conclave_client::cli::bench::history::Entry;
+use conclave_client::cli::bench::history::HistoryEntry;
 use serde::Deserialize;
 use std::fmt;
 use std::io::BufRead;
 
-pub use conclave_linearizability::history::{Action, Found, History, Operation};
+pub use conclave_linearizability::history::{ClientAction, ClientResult, History, Operation};
 
 /// One line of a history file.
 #[derive(Deserialize)]
-struct Line {
+struct HistoryLine {
     client: u32,
     op: String,
     key: String,
@@ -21,20 +21,25 @@ struct Line {
     result: String,
 }
 
-impl Line {
+impl HistoryLine {
     fn operation(self) -> Result<Operation, String> {
         let bytes = |text: Option<String>| text.map(String::into_bytes);
         let new = || bytes(self.value.clone()).ok_or_else(|| format!("a {} of no value", self.op));
         let result = self.result.as_str();
-        let known = |found| if result == "error" { Found::Refused } else { found };
+        let known = |found| if result == "error" { ClientResult::Refused } else { found };
         let (action, found) = match self.op.as_str() {
-            "put" => (Action::Put(new()?), Found::Put),
-            "get" => (Action::Get, Found::Get(bytes(self.value.clone()))),
-            "delete" => (Action::Delete, Found::Delete(result == "ok")),
+            "put" => (ClientAction::Put(new()?), ClientResult::Put),
+            "get" => (ClientAction::Get, ClientResult::Get(bytes(self.value.clone()))),
+            "delete" => (ClientAction::Delete, ClientResult::Delete(result == "ok")),
             "cas" => {
-                let action = Action::Swap { expected: bytes(self.expected.clone()), new: new()? };
+                let action =
+                    ClientAction::Swap { expected: bytes(self.expected.clone()), new: new()? };
                 let kept = result == "mismatch";
-                let found = if kept { Found::Kept(bytes(self.found)) } else { Found::Swapped };
+                let found = if kept {
+                    ClientResult::Kept(bytes(self.found))
+                } else {
+                    ClientResult::Swapped
+                };
                 (action, found)
             }
             other => return Err(format!("no operation is called {other}")),
@@ -53,9 +58,9 @@ impl Line {
 ///
 /// # Errors
 /// If the entry is no valid operation; says why.
-pub fn recorded(entry: &Entry) -> Result<Operation, String> {
+pub fn recorded(entry: &HistoryEntry) -> Result<Operation, String> {
     let entry = entry.clone();
-    let line = Line {
+    let line = HistoryLine {
         client: entry.client,
         op: entry.op.to_owned(),
         key: entry.key,
@@ -78,7 +83,7 @@ pub fn read(lines: impl BufRead) -> Result<Vec<Operation>, String> {
     for (index, line) in lines.lines().enumerate() {
         let wrong = |error: &dyn fmt::Display| format!("line {}: {error}", index + 1);
         let line = line.map_err(|error| wrong(&error))?;
-        let line: Line = serde_json::from_str(&line).map_err(|error| wrong(&error))?;
+        let line: HistoryLine = serde_json::from_str(&line).map_err(|error| wrong(&error))?;
         operations.push(line.operation().map_err(|error| wrong(&error))?);
     }
     Ok(operations)
@@ -100,26 +105,32 @@ mod tests {
     fn every_kind_of_line_becomes_its_operation() {
         let value = |text: &str| text.as_bytes().to_vec();
         let put = one("put", r#""value":"v","return_ns":9,"result":"ok","height":3"#);
-        assert_eq!((put.action, put.returned), (Action::Put(value("v")), Some((9, Found::Put))));
+        assert_eq!(
+            (put.action, put.returned),
+            (ClientAction::Put(value("v")), Some((9, ClientResult::Put)))
+        );
         assert_eq!((put.client, put.called, put.key), (1, 5, value("k")));
         let get = one("get", r#""value":null,"return_ns":9,"result":"absent""#);
-        assert_eq!((get.action, get.returned), (Action::Get, Some((9, Found::Get(None)))));
+        assert_eq!(
+            (get.action, get.returned),
+            (ClientAction::Get, Some((9, ClientResult::Get(None))))
+        );
         let delete = one("delete", r#""return_ns":9,"result":"ok""#);
-        assert_eq!(delete.returned, Some((9, Found::Delete(true))));
+        assert_eq!(delete.returned, Some((9, ClientResult::Delete(true))));
         let swap = r#""value":"n","expected":"o","found":"x","return_ns":9,"result":"mismatch""#;
         let swap = one("cas", swap);
-        let action = Action::Swap { expected: Some(value("o")), new: value("n") };
+        let action = ClientAction::Swap { expected: Some(value("o")), new: value("n") };
         assert_eq!(swap.action, action);
-        assert_eq!(swap.returned, Some((9, Found::Kept(Some(value("x"))))));
+        assert_eq!(swap.returned, Some((9, ClientResult::Kept(Some(value("x"))))));
         let swapped = one("cas", r#""value":"n","return_ns":9,"result":"ok""#);
-        assert_eq!(swapped.returned, Some((9, Found::Swapped)));
+        assert_eq!(swapped.returned, Some((9, ClientResult::Swapped)));
     }
 
     #[test]
     fn an_unknown_outcome_has_no_return_and_a_refused_one_says_so() {
         assert_eq!(one("put", r#""value":"v","result":"unknown""#).returned, None);
         let refused = one("put", r#""value":"v","return_ns":9,"result":"error""#);
-        assert_eq!(refused.returned, Some((9, Found::Refused)));
+        assert_eq!(refused.returned, Some((9, ClientResult::Refused)));
     }
 
     #[test]

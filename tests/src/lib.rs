@@ -49,7 +49,7 @@ pub use conclave_config::print_line;
 pub use conclave_config::program::output;
 
 pub use cluster::{Cluster, Setup};
-pub use command::Outcome;
+pub use command::CommandOutcome;
 pub use conclave_linearizability::linearizable;
 pub use conclave_node::traitor;
 #[cfg(feature = "simulation")]

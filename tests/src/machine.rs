@@ -1,7 +1,7 @@
 //! Replicas whose machine has a fault: a wrong clock, small socket buffers, a disk that hangs or is nearly full.
 
 use crate::binaries;
-use crate::command::{self, Outcome};
+use crate::command::{self, CommandOutcome};
 use crate::node::Node;
 use std::collections::BTreeMap;
 use std::fs;
@@ -72,7 +72,7 @@ impl Machine {
     ///
     /// # Panics
     /// If it cannot be started.
-    pub fn run(&self, directory: &Path, arguments: &[String], target: &Path) -> Outcome {
+    pub fn run(&self, directory: &Path, arguments: &[String], target: &Path) -> CommandOutcome {
         fs::write(directory.join(SYNCED_LENGTHS), "").expect("a file of our own");
         let exports = Self { notes_syncs: true, ..self.clone() }.exports(directory);
         let script = format!("{exports}; exec \"$0\" \"$@\"");

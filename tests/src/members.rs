@@ -1,7 +1,7 @@
 //! Changes the members of a running [`Cluster`] with the commands that its operators and owners use.
 
 use crate::cluster::{BASE_PORT, Cluster, http_address};
-use crate::command::{self, Outcome};
+use crate::command::{self, CommandOutcome};
 use crate::node::Node;
 use crate::{binaries, wait};
 use conclave_config::home::members_file::MembersFile;
@@ -12,7 +12,7 @@ use std::path::Path;
 impl Cluster {
     /// Runs `conclave` as the owner of a replica. It waits long enough for a replica to start again.
     #[track_caller]
-    pub fn owner(&self, replica: usize, arguments: &[&str]) -> Outcome {
+    pub fn owner(&self, replica: usize, arguments: &[&str]) -> CommandOutcome {
         let home = text(&self.nodes[replica].home.join("owner"));
         let words = ["--home", &home, "--timeout", "60s"];
         command::run(&binaries::conclave(), words.iter().chain(arguments))
@@ -20,7 +20,7 @@ impl Cluster {
 
     /// Runs `conclave-node` on the home of a replica.
     #[track_caller]
-    pub fn operator(&self, replica: usize, arguments: &[&str]) -> Outcome {
+    pub fn operator(&self, replica: usize, arguments: &[&str]) -> CommandOutcome {
         let home = text(&self.nodes[replica].home);
         command::run(&binaries::conclave_node(), arguments.iter().chain(&["--home", &home]))
     }

@@ -1,6 +1,6 @@
 //! One replica's process, its home and its log.
 
-use crate::command::{self, Outcome};
+use crate::command::{self, CommandOutcome};
 use crate::traitor::Attack;
 use crate::{binaries, http, wait};
 use conclave_client::cli::for_demo::{Process, as_replica};
@@ -245,7 +245,7 @@ impl Node {
     /// # Panics
     /// If it runs.
     #[track_caller]
-    pub fn ledger(&self, subcommand: &str, arguments: &[&str]) -> Outcome {
+    pub fn ledger(&self, subcommand: &str, arguments: &[&str]) -> CommandOutcome {
         self.ledger_within(wait::DEADLINE, subcommand, arguments)
     }
 
@@ -254,7 +254,12 @@ impl Node {
     /// # Panics
     /// If it runs.
     #[track_caller]
-    pub fn ledger_within(&self, limit: Duration, subcommand: &str, arguments: &[&str]) -> Outcome {
+    pub fn ledger_within(
+        &self,
+        limit: Duration,
+        subcommand: &str,
+        arguments: &[&str],
+    ) -> CommandOutcome {
         assert!(self.process.is_none(), "{} runs, and `ledger` is offline", self.home.display());
         let home = self.home.to_string_lossy();
         let mut words = vec!["ledger", subcommand, "--home", &home];

@@ -1,7 +1,7 @@
 //! A PostgreSQL server of a test's own, for `conclave mirror`.
 
 use crate::shell::Shell;
-use crate::{Outcome, Running, command, skipped, wait};
+use crate::{CommandOutcome, Running, command, skipped, wait};
 use conclave_client::text::from_base64;
 use data_encoding::HEXLOWER;
 use serde_json::Value;
@@ -66,7 +66,7 @@ impl Postgres {
     /// Waits until a query has this result.
     pub fn until(&self, query: &str, expected: &str) {
         wait::until(query, || {
-            let Outcome { stdout, stderr, .. } = self.attempt(query);
+            let CommandOutcome { stdout, stderr, .. } = self.attempt(query);
             if stdout.trim() == expected { Ok(()) } else { Err(stdout + &stderr) }
         });
     }
@@ -117,7 +117,7 @@ impl Postgres {
         })
     }
 
-    fn attempt(&self, statements: &str) -> Outcome {
+    fn attempt(&self, statements: &str) -> CommandOutcome {
         command::run(Path::new("psql"), ["-XqAt", "-d", &self.url(), "-c", statements])
     }
 

@@ -6,7 +6,7 @@ use conclave_config::genesis;
 use std::net::SocketAddr;
 use std::path::Path;
 
-pub use conclave_client::cli::proxy::{Link, Passed, Proxies, behind};
+pub use conclave_client::cli::proxy::{Link, PacketCounts, Proxies, behind};
 
 /// The port on which replicas behind proxies listen.
 const PORT: u16 = 27100;
@@ -166,7 +166,7 @@ mod tests {
         let stranger = std::net::UdpSocket::bind((network.host(50), 0)).expect("a socket");
         stranger.send_to(&[1], fronts[0]).expect("sent");
         crate::wait::until("the stranger to be refused", || match proxies.passed() {
-            Passed { refused: 1, sent: 0, .. } => Ok(()),
+            PacketCounts { refused: 1, sent: 0, .. } => Ok(()),
             passed => Err(format!("{passed:?}")),
         });
     }

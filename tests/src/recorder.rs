@@ -7,7 +7,7 @@
 
 use crate::history::{self, Operation};
 use conclave_client::Client;
-use conclave_client::cli::bench::history::{Entry, History};
+use conclave_client::cli::bench::history::{History, HistoryEntry};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
@@ -28,9 +28,9 @@ const PATIENCE: Duration = Duration::from_secs(6);
 
 /// Records the operations of clients. Clones write into the same record.
 #[derive(Clone)]
-pub struct Recorder(Arc<Inner>);
+pub struct Recorder(Arc<RecorderState>);
 
-struct Inner {
+struct RecorderState {
     start: Instant,
     clients: AtomicU32,
     values: AtomicU64,
@@ -49,7 +49,7 @@ impl Recorder {
     pub fn new(file: Option<&Path>) -> io::Result<Self> {
         let start = Instant::now();
         let file = file.map(|path| History::create(path, start)).transpose()?;
-        Ok(Self(Arc::new(Inner {
+        Ok(Self(Arc::new(RecorderState {
             start,
             clients: AtomicU32::new(0),
             values: AtomicU64::new(0),
@@ -73,7 +73,7 @@ impl Recorder {
     }
 
     /// Writes an operation into the file, where there is one.
-    pub fn write(&self, entry: &Entry) {
+    pub fn write(&self, entry: &HistoryEntry) {
         let Some(file) = &self.0.file else { return };
         if let Err(error) = file.lock().write(entry) {
             self.0.failure.lock().get_or_insert(error);
@@ -103,7 +103,8 @@ impl Recorder {
                 return;
             }
             let key = key(index / KEYS, index % KEYS);
-            let mut entry = Entry { client: number, op: "get", key, ..Entry::default() };
+            let mut entry =
+                HistoryEntry { client: number, op: "get", key, ..HistoryEntry::default() };
             // An error is recorded in the entry.
             let _ = entry.carry_out(&client, || self.nanoseconds()).await;
             self.keep(&entry);
@@ -114,7 +115,7 @@ impl Recorder {
         self.0.start.elapsed().as_secs() / ERA.as_secs()
     }
 
-    fn step(&self, client: u32, seen: &BTreeMap<String, String>) -> Entry {
+    fn step(&self, client: u32, seen: &BTreeMap<String, String>) -> HistoryEntry {
         let number = self.0.values.fetch_add(1, Ordering::Relaxed);
         let mut random = StdRng::seed_from_u64(number);
         let key = key(self.era(), random.random_range(0..KEYS));
@@ -125,10 +126,10 @@ impl Recorder {
             80..95 => ("cas", value(), seen.get(&key).cloned()),
             _ => ("delete", None, None),
         };
-        Entry { client, op, key, value, expected, ..Entry::default() }
+        HistoryEntry { client, op, key, value, expected, ..HistoryEntry::default() }
     }
 
-    fn keep(&self, entry: &Entry) {
+    fn keep(&self, entry: &HistoryEntry) {
         self.write(entry);
         let operation = history::recorded(entry).expect("our own entry");
         self.0.shared.lock().push(operation);

@@ -1,7 +1,7 @@
 //! Runs the commands that a page of the manual shows.
 
 use crate::binaries;
-use crate::command::{self, Outcome};
+use crate::command::{self, CommandOutcome};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
@@ -16,7 +16,7 @@ pub struct Shell {
 }
 
 /// A node that a page leaves running.
-pub struct Running(Child);
+pub struct RunningNode(Child);
 
 impl Shell {
     /// `variables` are assignments, as in `ID=1 HOST=127.0.0.1`.
@@ -31,27 +31,27 @@ impl Shell {
 
     /// Runs a script, all of whose commands must succeed.
     #[track_caller]
-    pub fn run(&self, script: &str) -> Outcome {
+    pub fn run(&self, script: &str) -> CommandOutcome {
         self.attempt(script).succeeds()
     }
 
     /// Runs a script that may fail.
     #[track_caller]
-    pub fn attempt(&self, script: &str) -> Outcome {
+    pub fn attempt(&self, script: &str) -> CommandOutcome {
         self.attempt_within(BLOCK_TIME, script)
     }
 
     /// As [`Self::attempt`], with a deadline of its own.
     #[track_caller]
-    pub fn attempt_within(&self, limit: Duration, script: &str) -> Outcome {
+    pub fn attempt_within(&self, limit: Duration, script: &str) -> CommandOutcome {
         command::run_with_input(Path::new("sh"), self.arguments(script), "", limit)
     }
 
     /// Starts a node so that it ends with this process, however that ends.
-    pub fn start(&self, line: &str) -> Running {
+    pub fn start(&self, line: &str) -> RunningNode {
         let script = format!("exec {} --stop-on-eof >node.log 2>&1", line.trim_end());
         let shell = Command::new("sh").args(self.arguments(&script)).stdin(Stdio::piped()).spawn();
-        Running(shell.expect("a shell"))
+        RunningNode(shell.expect("a shell"))
     }
 
     /// Starts a command that runs until it is interrupted, with its output in a file.
@@ -75,7 +75,7 @@ impl Shell {
     }
 }
 
-impl Running {
+impl RunningNode {
     /// Stops the node cleanly, by closing its standard input.
     pub fn stop(&mut self) {
         assert!(self.0.wait().expect("our own child").success());
@@ -87,7 +87,7 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningNode {
     fn drop(&mut self) {
         // It may have ended already.
         let _ = self.0.kill();

@@ -1,7 +1,7 @@
 //! Writers that remember what was acknowledged.
 
 use crate::recorder::Recorder;
-use conclave_client::cli::bench::history::Entry;
+use conclave_client::cli::bench::history::HistoryEntry;
 use conclave_client::{Client, ClientError, Committed};
 use conclave_config::home::client_config::ClientHome;
 use parking_lot::Mutex;
@@ -21,7 +21,7 @@ const WRITES_MAX: u64 = 4_000_000;
 
 /// One acknowledged write.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Written {
+pub struct AcknowledgedWrite {
     /// The value that the key was set to.
     pub value: Vec<u8>,
     /// The height of the block that has the write.
@@ -32,7 +32,7 @@ pub struct Written {
 #[derive(Debug, Default)]
 pub struct Acknowledged {
     /// The acknowledged writes, by key.
-    pub writes: BTreeMap<Vec<u8>, Written>,
+    pub writes: BTreeMap<Vec<u8>, AcknowledgedWrite>,
     /// Writes whose outcome nobody could tell, by key.
     pub unknown: BTreeMap<Vec<u8>, Vec<u8>>,
     /// Writes that failed, with the reason.
@@ -223,7 +223,14 @@ impl Writer {
         let outcome = self.client.put(key.as_bytes(), value.as_bytes()).await;
         if let (Some((recorder, client)), Some(call_ns)) = (&self.recorder, called) {
             let (op, key, value) = ("put", key.clone(), Some(value.clone()));
-            let entry = Entry { client: *client, op, key, value, call_ns, ..Entry::default() };
+            let entry = HistoryEntry {
+                client: *client,
+                op,
+                key,
+                value,
+                call_ns,
+                ..HistoryEntry::default()
+            };
             recorder.write(&ended(entry, &outcome, recorder.nanoseconds()));
         }
         let (key, value) = (key.into_bytes(), value.into_bytes());
@@ -235,7 +242,7 @@ impl Writer {
                     return false;
                 }
                 results.times.push(Instant::now());
-                results.writes.insert(key, Written { value, height: committed.height.0 });
+                results.writes.insert(key, AcknowledgedWrite { value, height: committed.height.0 });
                 self.count.fetch_add(1, Ordering::Relaxed);
             }
             Err(error) if error.is_unknown() => _ = results.unknown.insert(key, value),
@@ -251,12 +258,19 @@ impl Writer {
 }
 
 /// Returns the entry of a put with its outcome.
-fn ended(entry: Entry, outcome: &Result<(u64, Committed), ClientError>, now: u64) -> Entry {
+fn ended(
+    entry: HistoryEntry,
+    outcome: &Result<(u64, Committed), ClientError>,
+    now: u64,
+) -> HistoryEntry {
     match outcome {
-        Ok((_, committed)) => {
-            Entry { return_ns: Some(now), result: "ok", height: Some(committed.height.0), ..entry }
-        }
-        Err(error) if error.is_unknown() => Entry { result: "unknown", ..entry },
-        Err(_) => Entry { return_ns: Some(now), result: "error", ..entry },
+        Ok((_, committed)) => HistoryEntry {
+            return_ns: Some(now),
+            result: "ok",
+            height: Some(committed.height.0),
+            ..entry
+        },
+        Err(error) if error.is_unknown() => HistoryEntry { result: "unknown", ..entry },
+        Err(_) => HistoryEntry { return_ns: Some(now), result: "error", ..entry },
     }
 }

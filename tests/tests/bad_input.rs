@@ -1,18 +1,18 @@
 //! Mistakes of users: each gives one clear error on stderr and its exit code, and destroys no data.
 
 use conclave_node::storage::{FORMAT, Kind};
-use conclave_tests::{Cluster, Outcome, Setup, binaries, command};
+use conclave_tests::{Cluster, CommandOutcome, Setup, binaries, command};
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
 
 #[track_caller]
-fn node(arguments: &[&str]) -> Outcome {
+fn node(arguments: &[&str]) -> CommandOutcome {
     command::run(&binaries::conclave_node(), arguments)
 }
 
 #[track_caller]
-fn start(home: &Path) -> Outcome {
+fn start(home: &Path) -> CommandOutcome {
     node(&["start", "--home", &home.to_string_lossy()])
 }
 
@@ -25,7 +25,7 @@ fn edit(path: &Path, change: impl FnOnce(String) -> String) {
 
 /// Asserts that the program reports the error in one line of stderr, whatever it logged before or after.
 #[track_caller]
-fn one_error(mut outcome: Outcome, code: i32, words: &[&str]) {
+fn one_error(mut outcome: CommandOutcome, code: i32, words: &[&str]) {
     outcome.stderr = outcome.complaint();
     let outcome = outcome.exits(code).says(words);
     assert_eq!(outcome.stderr.lines().count(), 1, "one line, not {}", outcome.stderr);

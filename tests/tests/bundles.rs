@@ -32,14 +32,14 @@ fn put_together(cluster: &Cluster, opens_first: bool) -> Vec<Value> {
     })
 }
 
-fn verify(cluster: &Cluster, receipt: &Value) -> command::Outcome {
+fn verify(cluster: &Cluster, receipt: &Value) -> command::CommandOutcome {
     let (file, genesis) = (cluster.scratch("receipt"), cluster.genesis());
     fs::write(&file, receipt.to_string()).expect("a file");
     let (file, genesis) = (file.to_string_lossy(), genesis.to_string_lossy());
     cluster.conclave(0, &["receipt", "verify", &file, "--genesis", &genesis])
 }
 
-fn audit(cluster: &Cluster, lines: &str) -> command::Outcome {
+fn audit(cluster: &Cluster, lines: &str) -> command::CommandOutcome {
     let (file, genesis) = (cluster.scratch("blocks"), cluster.genesis());
     fs::write(&file, lines).expect("a file");
     let (file, genesis) = (file.to_string_lossy(), genesis.to_string_lossy());

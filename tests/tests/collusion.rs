@@ -15,7 +15,7 @@ use conclave_protocol::kind;
 use conclave_protocol::message::Attestation;
 use conclave_protocol::receipt::EndorsedReceipt;
 use conclave_protocol::types::{ReplicaId, Sequence};
-use conclave_tests::{Cluster, Outcome, Running, Setup, binaries, command, http, wait};
+use conclave_tests::{Cluster, CommandOutcome, Running, Setup, binaries, command, http, wait};
 use serde_json::json;
 use std::fs;
 use std::net::SocketAddr;
@@ -27,7 +27,7 @@ const THEIRS: usize = 1;
 
 /// Runs `conclave` as a client. A word with a dot is a file of the test.
 #[track_caller]
-fn run(cluster: &Cluster, client: usize, line: &str) -> Outcome {
+fn run(cluster: &Cluster, client: usize, line: &str) -> CommandOutcome {
     let file = |word: &str| cluster.scratch(word).to_string_lossy().into_owned();
     let word = |word: &str| if word.contains('.') { file(word) } else { word.to_owned() };
     let words = Vec::from_iter(line.split(' ').map(word));
@@ -35,7 +35,7 @@ fn run(cluster: &Cluster, client: usize, line: &str) -> Outcome {
 }
 
 #[track_caller]
-fn verify(cluster: &Cluster, file: &str, demand: &str) -> Outcome {
+fn verify(cluster: &Cluster, file: &str, demand: &str) -> CommandOutcome {
     run(
         cluster,
         THEIRS,

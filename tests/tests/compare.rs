@@ -1,7 +1,7 @@
 //! `conclave bench --compare` and the program behind `make compare`, with very short runs.
 #![allow(clippy::unwrap_used, reason = "a test that cannot read the program's files fails")]
 
-use conclave_tests::command::{self, Outcome};
+use conclave_tests::command::{self, CommandOutcome};
 use conclave_tests::{binaries, skipped, wait};
 use serde_json::Value;
 use std::path::Path;
@@ -11,7 +11,7 @@ use tempfile::TempDir;
 const LIMIT: Duration = Duration::from_secs(300);
 
 /// Runs the program after these assignments to its environment.
-fn compare(environment: &[&str], out: &Path, options: &str) -> Outcome {
+fn compare(environment: &[&str], out: &Path, options: &str) -> CommandOutcome {
     let program = binaries::conclave().with_file_name("conclave-compare");
     let mut words = environment.to_vec();
     words.extend([program.to_str().unwrap(), "--out", out.to_str().unwrap()]);

@@ -1,7 +1,7 @@
 //! Real replicas whose builds compute different ledgers, or lack an application, and `ledger rebuild`.
 
 use crate::snapshots::{refused, tree};
-use conclave_tests::command::{self, Outcome};
+use conclave_tests::command::{self, CommandOutcome};
 use conclave_tests::machine::{Machine, SyncFault};
 use conclave_tests::node::Node;
 use conclave_tests::{Cluster, Setup, binaries, wait};
@@ -20,7 +20,7 @@ fn start(node: &mut Node, greeting: &str) {
 }
 
 /// Runs a command of `ledger` with the build that has this greeting.
-fn ledger(node: &Node, greeting: &str, words: &[&str]) -> Outcome {
+fn ledger(node: &Node, greeting: &str, words: &[&str]) -> CommandOutcome {
     let (variable, program) = (format!("GREETING={greeting}"), binaries::conclave_greeter());
     let (program, home) = (program.to_string_lossy(), node.home.to_string_lossy());
     let before = [&*variable, &*program, "ledger"];

@@ -1,7 +1,7 @@
 //! `conclave gateway` as etcd's users see it: through Debian's `etcdctl`, and through the JSON routes.
 //! `make conformance` runs the long suites.
 
-use conclave_tests::{Cluster, Outcome, Running, binaries, command, http, skipped, wait};
+use conclave_tests::{Cluster, CommandOutcome, Running, binaries, command, http, skipped, wait};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::path::Path;
@@ -99,7 +99,7 @@ impl Etcdctl<'_> {
     }
 
     #[track_caller]
-    fn run(&self, line: &str, input: &str) -> Outcome {
+    fn run(&self, line: &str, input: &str) -> CommandOutcome {
         command::run_with_input(Path::new("etcdctl"), self.arguments(line), input, wait::DEADLINE)
     }
 

@@ -2,16 +2,16 @@
 
 use crate::pruning::pruning_after;
 use conclave_tests::node::Node;
-use conclave_tests::{Cluster, Outcome, Setup, Workload, binaries, command, wait};
+use conclave_tests::{Cluster, CommandOutcome, Setup, Workload, binaries, command, wait};
 use std::fs;
 use std::path::Path;
 
-fn node(words: &[&str]) -> Outcome {
+fn node(words: &[&str]) -> CommandOutcome {
     command::run(&binaries::conclave_node(), words)
 }
 
 /// As [`Node::ledger`], which is for stopped replicas.
-fn ledger(replica: &Node, command: &str, more: &[&str]) -> Outcome {
+fn ledger(replica: &Node, command: &str, more: &[&str]) -> CommandOutcome {
     node(&[&["ledger", command, "--home", &text(&replica.home)], more].concat())
 }
 

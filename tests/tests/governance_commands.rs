@@ -6,7 +6,7 @@ use conclave_client::Client;
 use conclave_config::home::client_config::ClientHome;
 use conclave_protocol::governance::{Motion, Operation, Reply};
 use conclave_protocol::types::ReplicaId;
-use conclave_tests::command::{self, Outcome};
+use conclave_tests::command::{self, CommandOutcome};
 use conclave_tests::proxy::{behind, free_client_address};
 use conclave_tests::{Cluster, Setup, binaries};
 use serde_json::Value;
@@ -15,13 +15,13 @@ use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-fn run_in(home: &Path, line: &str) -> Outcome {
+fn run_in(home: &Path, line: &str) -> CommandOutcome {
     let home = home.to_string_lossy();
     let words = ["--home", &home, "--timeout", "30s"].into_iter().chain(line.split(' '));
     command::run(&binaries::conclave(), words)
 }
 
-fn as_owner(cluster: &Cluster, replica: usize, line: &str) -> Outcome {
+fn as_owner(cluster: &Cluster, replica: usize, line: &str) -> CommandOutcome {
     run_in(&cluster.nodes[replica].home.join("owner"), line)
 }
 
@@ -53,7 +53,7 @@ fn state(cluster: &Cluster) -> [Value; 3] {
 }
 
 #[track_caller]
-fn assert_refused(outcome: Outcome, code: i32, words: &str) {
+fn assert_refused(outcome: CommandOutcome, code: i32, words: &str) {
     let outcome = outcome.exits(code).says(&[words]);
     assert_eq!(outcome.stderr.lines().count(), 1, "{}", outcome.stderr);
     assert_eq!(outcome.stdout, "");

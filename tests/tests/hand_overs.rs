@@ -1,7 +1,7 @@
 //! Leaders that hand over: before they stop, and by their operators' order.
 
 use conclave_tests::node::Node;
-use conclave_tests::{Cluster, Outcome, Setup, Workload, audit, binaries, command, wait};
+use conclave_tests::{Cluster, CommandOutcome, Setup, Workload, audit, binaries, command, wait};
 
 /// A write that waited for a timeout would fail, so these tests need no clock.
 const TIMEOUT_MS: u64 = 120_000;
@@ -9,7 +9,7 @@ const TIMEOUT_MS: u64 = 120_000;
 /// The log message of a leader that another replica has replaced before it stopped.
 pub(crate) const HANDED_OVER: &str = "another replica leads";
 
-fn transfer(node: &Node, more: &[&str]) -> Outcome {
+fn transfer(node: &Node, more: &[&str]) -> CommandOutcome {
     let home = node.home.to_string_lossy();
     command::run(
         &binaries::conclave_node(),

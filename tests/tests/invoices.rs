@@ -1,6 +1,6 @@
 //! The example `invoices` on real replicas, with its back end. acme supplies globex, and initech and umbrella are banks.
 
-use conclave_tests::command::{self, Outcome};
+use conclave_tests::command::{self, CommandOutcome};
 use conclave_tests::{Cluster, Running, Setup, binaries, http, wait};
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -270,7 +270,7 @@ pub(crate) fn start(setup: Setup) -> Cluster {
     cluster
 }
 
-fn call(cluster: &Cluster, client: usize, step: &str) -> Outcome {
+fn call(cluster: &Cluster, client: usize, step: &str) -> CommandOutcome {
     cluster.conclave(client, &["--timeout", "60s", "call", "invoices", step])
 }
 

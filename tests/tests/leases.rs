@@ -1,11 +1,11 @@
 //! Leases on real replicas, by the command and by the library.
 #![allow(clippy::unwrap_used, reason = "a test whose own cluster refuses it fails")]
 
-use conclave_client::internal::Turn;
+use conclave_client::internal::SessionTurn;
 use conclave_client::{Client, LeaseLost};
 use conclave_config::home::client_config::ClientHome;
 use conclave_protocol::kv::call::LeaseId;
-use conclave_tests::{Cluster, Outcome, Setup, wait};
+use conclave_tests::{Cluster, CommandOutcome, Setup, wait};
 use std::time::{Duration, Instant};
 
 #[test]
@@ -23,7 +23,7 @@ fn with_raft_a_lease_ends_by_revocation_or_by_the_vote_of_a_new_leader() {
 fn a_renewal_with_a_long_timeout_does_not_hold_up_other_requests() {
     let cluster = Cluster::start_with(&Setup::raft());
     let home = ClientHome::load(cluster.client_home(0)).unwrap();
-    let _paused = Turn::take(&home.config.session).unwrap();
+    let _paused = SessionTurn::take(&home.config.session).unwrap();
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let client = Client::connect(home).unwrap().with_timeout(Duration::from_secs(4));
         let patient = client.clone().with_timeout(Duration::from_secs(3_600));
@@ -99,6 +99,6 @@ fn run(cluster: &Cluster, words: &[&str]) -> String {
     conclave(cluster, 0, words).succeeds().stdout
 }
 
-fn conclave(cluster: &Cluster, client: usize, words: &[&str]) -> Outcome {
+fn conclave(cluster: &Cluster, client: usize, words: &[&str]) -> CommandOutcome {
     cluster.conclave(client, &[&["--timeout", "60s"], words].concat())
 }

@@ -1,6 +1,6 @@
 //! Applications as modules on real replicas.
 
-use conclave_tests::command::{self, Outcome};
+use conclave_tests::command::{self, CommandOutcome};
 use conclave_tests::{Cluster, Setup, binaries};
 use std::fs;
 use std::process::Command;
@@ -158,7 +158,7 @@ fn owners_see_a_planted_row_among_recovered_ones_and_that_the_check_refuses_them
 }
 
 /// Has all owners vote with these options, and returns the outcome of the last vote.
-pub(crate) fn deploy(cluster: &Cluster, what: &[&str], options: &[&str]) -> Outcome {
+pub(crate) fn deploy(cluster: &Cluster, what: &[&str], options: &[&str]) -> CommandOutcome {
     let id = cluster.owner(0, &[&["propose", "deploy"], what, options].concat()).succeeds().stdout;
     let approve = |owner| cluster.owner(owner, &[&["approve", id.trim()], options].concat());
     (2..cluster.nodes.len()).for_each(|owner| drop(approve(owner).succeeds()));

@@ -3,7 +3,7 @@
 use conclave_client::Client;
 use conclave_config::home::client_config::ClientHome;
 use conclave_protocol::version::ClusterVersion;
-use conclave_tests::command::{self, Outcome};
+use conclave_tests::command::{self, CommandOutcome};
 use conclave_tests::node::Node;
 use conclave_tests::{Cluster, Setup, Workload, binaries, wait};
 use serde_json::{Value, json};
@@ -13,7 +13,7 @@ use crate::pruning::pruning_after;
 
 /// Runs `conclave` with the words of a line, as the client whose home has this name. `FILE` is the test's receipt.
 #[track_caller]
-fn run(cluster: &Cluster, home: &str, line: &str) -> Outcome {
+fn run(cluster: &Cluster, home: &str, line: &str) -> CommandOutcome {
     let line = format!("{line} --timeout 60s --home HOME");
     let words = line.split(' ').map(|word| match word {
         "FILE" => cluster.scratch("receipt.json"),

@@ -52,7 +52,7 @@ fn recovered(rows: &str) -> Cluster {
     cluster
 }
 
-fn deploy(cluster: &Cluster, name: &str, setup: &str) -> conclave_tests::Outcome {
+fn deploy(cluster: &Cluster, name: &str, setup: &str) -> conclave_tests::CommandOutcome {
     sh(
         cluster,
         &format!(

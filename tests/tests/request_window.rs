@@ -9,7 +9,7 @@ use conclave_protocol::message::{Request, RequestBody, SignedRequest};
 use conclave_protocol::types::{RequestNumber, SessionId};
 use conclave_protocol::{kind, wire};
 use conclave_tests::quic::{RawConnection, To, block_on, frame};
-use conclave_tests::workload::{Acknowledged, Written};
+use conclave_tests::workload::{Acknowledged, AcknowledgedWrite};
 use conclave_tests::{Cluster, audit};
 use std::time::Duration;
 
@@ -58,7 +58,7 @@ fn a_full_window_waits_for_a_quorum_and_then_every_request_is_answered_once() {
             let (key, outcome) = put.await.expect("no panic");
             let (version, committed) = outcome.expect("answered after the quorum is back");
             assert_eq!(version, 1, "{} was applied twice", String::from_utf8_lossy(&key));
-            let written = Written { value: b"x".to_vec(), height: committed.height.0 };
+            let written = AcknowledgedWrite { value: b"x".to_vec(), height: committed.height.0 };
             acknowledged.writes.insert(key, written);
         }
         client.close().await;

@@ -1,7 +1,7 @@
 //! A shell script pays once, learns why a command failed, and passes exact bytes and UTF-16 through pipes.
 
 use crate::sealed::sh;
-use conclave_tests::{Cluster, Outcome, Running, Setup, binaries, skipped};
+use conclave_tests::{Cluster, CommandOutcome, Running, Setup, binaries, skipped};
 use std::io::{Read as _, Write as _};
 use std::process::Command;
 
@@ -18,7 +18,7 @@ pub(crate) fn with_module(name: &str, setup: &str) -> Cluster {
     cluster
 }
 
-fn kind(outcome: Outcome) -> serde_json::Value {
+fn kind(outcome: CommandOutcome) -> serde_json::Value {
     assert_eq!(outcome.stdout, "");
     let mut json: serde_json::Value =
         outcome.stderr.lines().last().expect("an error").parse().expect("JSON");

@@ -4,7 +4,7 @@
 //! writes go on, that none is lost, and that histories are linearizable.
 
 use conclave_protocol::protocols::Protocol;
-use conclave_tests::siege::{self, Flood, Order, Report, Station};
+use conclave_tests::siege::{self, Flood, SiegePlan, SiegeReport, Station};
 use conclave_tests::traitor::Attack;
 use conclave_tests::{binaries, command, history, linearizable, skipped};
 use std::io::BufReader;
@@ -12,21 +12,21 @@ use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn shown(report: &Report) {
+fn shown(report: &SiegeReport) {
     println!("{report}");
     assert!(report.operations > 0, "nothing was recorded");
 }
 
 #[test]
 fn no_write_is_lost_while_one_replica_after_the_other_is_killed() {
-    shown(&siege::kill(&Order::default(), 2 * SECOND));
+    shown(&siege::kill(&SiegePlan::default(), 2 * SECOND));
 }
 
 #[test]
 fn the_history_stays_linearizable_when_all_replicas_are_killed_at_once() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("history");
-    let order = Order { history: Some(path.clone()), ..Order::default() };
+    let order = SiegePlan { history: Some(path.clone()), ..SiegePlan::default() };
     let report = siege::blackouts(&order, 2, SECOND);
     shown(&report);
     let file = std::fs::File::open(&path).expect("the history was written");
@@ -50,13 +50,13 @@ fn the_history_stays_linearizable_when_all_replicas_are_killed_at_once() {
 
 #[test]
 fn no_write_is_lost_while_replicas_are_paused() {
-    shown(&siege::pause(&Order::default(), SECOND));
+    shown(&siege::pause(&SiegePlan::default(), SECOND));
 }
 
 #[test]
 fn no_write_is_lost_over_links_that_delay_lose_reorder_and_are_cut() {
     for protocol in [Protocol::Pbft, Protocol::Raft] {
-        let order = Order { protocol, time: SECOND, ..Order::default() };
+        let order = SiegePlan { protocol, time: SECOND, ..SiegePlan::default() };
         shown(&siege::network(&order, SECOND));
     }
 }
@@ -64,13 +64,13 @@ fn no_write_is_lost_over_links_that_delay_lose_reorder_and_are_cut() {
 #[test]
 fn the_history_stays_linearizable_while_members_change_under_kills() {
     for protocol in [Protocol::Pbft, Protocol::Raft] {
-        shown(&siege::members(&Order { protocol, writers: 2, ..Order::default() }));
+        shown(&siege::members(&SiegePlan { protocol, writers: 2, ..SiegePlan::default() }));
     }
 }
 
 #[test]
 fn a_full_disk_stops_one_replica_and_it_comes_back() {
-    match siege::disk_full(&Order { time: SECOND, ..Order::default() }) {
+    match siege::disk_full(&SiegePlan { time: SECOND, ..SiegePlan::default() }) {
         Ok(report) => shown(&report),
         Err(reason) => skipped("a siege with a full disk", reason.trim()),
     }
@@ -79,36 +79,36 @@ fn a_full_disk_stops_one_replica_and_it_comes_back() {
 #[test]
 fn floods_of_one_client_stop_nobody() {
     for kind in Flood::ALL {
-        let order = Order { time: SECOND, calm: SECOND, ..Order::default() };
+        let order = SiegePlan { time: SECOND, calm: SECOND, ..SiegePlan::default() };
         shown(&siege::flood(&order, kind));
     }
 }
 
 #[test]
 fn connections_that_do_nothing_stop_nobody() {
-    shown(&siege::slowloris(&Order { time: 4 * SECOND, ..Order::default() }));
+    shown(&siege::slowloris(&SiegePlan { time: 4 * SECOND, ..SiegePlan::default() }));
 }
 
 #[test]
 fn a_backup_that_turns_traitor_stops_nobody() {
-    let order = Order { time: 2 * SECOND, ..Order::default() };
+    let order = SiegePlan { time: 2 * SECOND, ..SiegePlan::default() };
     shown(&siege::liar(&order, Attack::VoteEquivocator, Station::Backup));
 }
 
 #[test]
 fn a_primary_that_turns_traitor_is_replaced() {
-    let report = siege::liar(&Order::default(), Attack::Silent, Station::Primary);
+    let report = siege::liar(&SiegePlan::default(), Attack::Silent, Station::Primary);
     shown(&report);
     assert!(report.notes.iter().all(|note| !note.contains("never")), "{report}");
 }
 
-fn tendermint() -> Order {
-    Order { protocol: Protocol::Tendermint, ..Order::default() }
+fn tendermint() -> SiegePlan {
+    SiegePlan { protocol: Protocol::Tendermint, ..SiegePlan::default() }
 }
 
 #[test]
 fn tendermint_loses_no_write_when_all_replicas_are_killed_at_once() {
-    shown(&siege::blackouts(&Order { calm: SECOND, ..tendermint() }, 2, SECOND));
+    shown(&siege::blackouts(&SiegePlan { calm: SECOND, ..tendermint() }, 2, SECOND));
 }
 
 #[test]
@@ -123,23 +123,32 @@ fn a_tendermint_proposer_that_turns_traitor_stops_nobody() {
 
 #[test]
 fn paxos_stays_linearizable_while_its_leaders_are_killed() {
-    shown(&siege::leaders(&Order { protocol: Protocol::Paxos, writers: 4, ..Order::default() }, 3));
+    shown(&siege::leaders(
+        &SiegePlan { protocol: Protocol::Paxos, writers: 4, ..SiegePlan::default() },
+        3,
+    ));
 }
 
 #[test]
 fn vsr_stays_linearizable_while_its_leaders_are_killed() {
-    shown(&siege::leaders(&Order { protocol: Protocol::Vsr, writers: 4, ..Order::default() }, 3));
+    shown(&siege::leaders(
+        &SiegePlan { protocol: Protocol::Vsr, writers: 4, ..SiegePlan::default() },
+        3,
+    ));
 }
 
 #[test]
 fn zab_stays_linearizable_while_its_leaders_are_killed() {
-    shown(&siege::leaders(&Order { protocol: Protocol::Zab, writers: 4, ..Order::default() }, 3));
+    shown(&siege::leaders(
+        &SiegePlan { protocol: Protocol::Zab, writers: 4, ..SiegePlan::default() },
+        3,
+    ));
 }
 
 #[test]
 fn the_relatives_of_raft_survive_bad_links_blackouts_and_changes_of_members() {
     for protocol in [Protocol::Paxos, Protocol::Vsr, Protocol::Zab] {
-        let order = Order { protocol, writers: 2, time: SECOND, ..Order::default() };
+        let order = SiegePlan { protocol, writers: 2, time: SECOND, ..SiegePlan::default() };
         shown(&siege::network(&order, SECOND));
         shown(&siege::blackouts(&order, 2, SECOND));
         shown(&siege::members(&order));

@@ -1,6 +1,6 @@
 //! `conclave-node snapshot` with real replicas, bad files, kills, power failures and full disks.
 
-use conclave_tests::command::{self, Outcome};
+use conclave_tests::command::{self, CommandOutcome};
 use conclave_tests::machine::{Machine, SyncFault};
 use conclave_tests::node::Node;
 use conclave_tests::{Cluster, Setup, Workload, audit, binaries, wait};
@@ -17,11 +17,11 @@ fn arguments(command: &str, file: &Path, (option, path): (&str, &Path)) -> Vec<S
     words.iter().chain(wait).map(ToString::to_string).collect()
 }
 
-fn save(node: &Node, file: &Path) -> Outcome {
+fn save(node: &Node, file: &Path) -> CommandOutcome {
     command::run(&binaries::conclave_node(), arguments("save", file, ("--home", &node.home)))
 }
 
-fn save_stopped(node: &Node, file: &Path) -> Outcome {
+fn save_stopped(node: &Node, file: &Path) -> CommandOutcome {
     let words = arguments("save", file, ("--home", &node.home));
     command::run(
         &binaries::conclave_node(),
@@ -29,17 +29,17 @@ fn save_stopped(node: &Node, file: &Path) -> Outcome {
     )
 }
 
-fn restore(node: &Node, file: &Path) -> Outcome {
+fn restore(node: &Node, file: &Path) -> CommandOutcome {
     command::run(&binaries::conclave_node(), arguments("restore", file, ("--home", &node.home)))
 }
 
-fn verify(genesis: &Path, file: &Path) -> Outcome {
+fn verify(genesis: &Path, file: &Path) -> CommandOutcome {
     command::run(&binaries::conclave_node(), arguments("verify", file, ("--genesis", genesis)))
 }
 
 /// Requires this exit code, and one sentence with these words.
 #[track_caller]
-pub(crate) fn refused(outcome: Outcome, code: i32, words: &str) {
+pub(crate) fn refused(outcome: CommandOutcome, code: i32, words: &str) {
     let outcome = outcome.exits(code).says(&[words]);
     assert_eq!((outcome.stderr.lines().count(), outcome.stdout.as_str()), (1, ""), "{outcome:?}");
 }
@@ -300,7 +300,7 @@ fn at_each_sync(
     cluster: &Cluster,
     words: &[String],
     target: &Path,
-    mut check: impl FnMut(Outcome),
+    mut check: impl FnMut(CommandOutcome),
 ) -> u32 {
     let failing = |fault| Machine { sync_fault: Some(fault), ..Machine::default() };
     let library = cluster.scratch("");

@@ -2,7 +2,7 @@
 
 use conclave_tests::node::Node;
 use conclave_tests::traitor::Attack;
-use conclave_tests::{Cluster, Outcome, Running, Setup, Workload, audit, binaries, wait};
+use conclave_tests::{Cluster, CommandOutcome, Running, Setup, Workload, audit, binaries, wait};
 use std::process::Command;
 
 #[test]
@@ -93,6 +93,6 @@ fn a_liar_is_proven_and_replaced(cluster: &mut Cluster) {
     wait::until("the new replica to propose", || has_proposed(&cluster.nodes[heir]));
 }
 
-fn run(cluster: &Cluster, words: &[&str]) -> Outcome {
+fn run(cluster: &Cluster, words: &[&str]) -> CommandOutcome {
     cluster.conclave(0, &[&["--timeout", "60s"], words].concat()).succeeds()
 }

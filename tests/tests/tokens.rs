@@ -1,7 +1,7 @@
 //! Fencing tokens through the switch to cluster version 3 and a change of members.
 
 use conclave_protocol::version::ClusterVersion;
-use conclave_tests::command::{self, Outcome};
+use conclave_tests::command::{self, CommandOutcome};
 use conclave_tests::{Cluster, Running, Setup, binaries, wait};
 use rustix::process::Signal;
 use std::process::Command;
@@ -74,7 +74,7 @@ fn bystander(cluster: &Cluster, words: &[&str]) -> String {
     cluster.conclave(1, &[&["--timeout=60s"], words].concat()).succeeds().stdout
 }
 
-fn verify(cluster: &Cluster, name: &str, more: &[&str]) -> Outcome {
+fn verify(cluster: &Cluster, name: &str, more: &[&str]) -> CommandOutcome {
     let (file, genesis) = (path(cluster, name), cluster.genesis().display().to_string());
     let words = ["token", "verify", &file, "--lock", "crane", "--genesis", &genesis, "-w", "json"];
     command::run(&binaries::conclave(), words.iter().chain(more))

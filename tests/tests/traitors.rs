@@ -174,7 +174,7 @@ fn restart_with_proofs(node: &mut Node, expected: usize) {
     assert_eq!(held.to_string(), expected.to_string());
 }
 
-fn verify(cluster: &Cluster, file: &std::path::Path) -> conclave_tests::Outcome {
+fn verify(cluster: &Cluster, file: &std::path::Path) -> conclave_tests::CommandOutcome {
     let (file, genesis) = (file.to_string_lossy(), cluster.genesis());
     let genesis = genesis.to_string_lossy();
     cluster.conclave(0, &["evidence", "verify", &file, "--genesis", &genesis, "-w", "json"])

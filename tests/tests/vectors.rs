@@ -1,7 +1,7 @@
 //! The test vectors of receipts, disclosures, tokens and signatures, which the `make` scripts in `tests/vectors` have written.
 //! The Python package in `verifier/` is tested with the same files.
 
-use conclave_crypto::strict::{Claim, verify_each};
+use conclave_crypto::strict::{SignatureClaim, verify_each};
 use conclave_crypto::{PublicKey, Signature, VerifyingKey};
 use conclave_protocol::receipt::{AnyReceipt, Receipt};
 use conclave_tests::{binaries, command};
@@ -129,7 +129,7 @@ fn each_signature_gets_its_verdict_alone_and_in_a_batch() {
         };
         assert_eq!(key.verify(message.as_bytes(), &signature).is_ok(), is_valid, "{name}");
         // The batch is long enough for the key to get a table of its multiples.
-        let claim = Claim { key, message: [message.as_bytes(), &[]], signature };
+        let claim = SignatureClaim { key, message: [message.as_bytes(), &[]], signature };
         assert_eq!(verify_each(&[claim; 64]), [is_valid; 64], "{name}");
     }
 }

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot set its stage fails")]
 
 use conclave_tests::hosts::Network;
-use conclave_tests::{Outcome, Running, binaries, command, wait};
+use conclave_tests::{CommandOutcome, Running, binaries, command, wait};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -33,16 +33,16 @@ impl Net {
         line.split(' ').map(|word| word.replace('@', self.root.path().to_str().unwrap())).collect()
     }
 
-    fn node(&self, line: &str) -> Outcome {
+    fn node(&self, line: &str) -> CommandOutcome {
         command::run(&binaries::conclave_node(), self.words(line))
     }
 
-    fn client(&self, home: &str, line: &str) -> Outcome {
+    fn client(&self, home: &str, line: &str) -> CommandOutcome {
         let line = format!("--timeout 60s --home @/clients/{home} {line}");
         command::run(&binaries::conclave(), self.words(&line))
     }
 
-    fn replica(&self, id: usize, line: &str) -> Outcome {
+    fn replica(&self, id: usize, line: &str) -> CommandOutcome {
         self.node(&with_source(id, line))
     }
 
@@ -113,9 +113,9 @@ fn with_source(id: usize, line: &str) -> String {
     format!("{line} --home @/node{id} --source @/source{id} --cluster-version 5")
 }
 
-fn eventually(run: impl Fn() -> Outcome) -> String {
+fn eventually(run: impl Fn() -> CommandOutcome) -> String {
     wait::until("a command to succeed", || match run() {
-        Outcome { code: 0, stdout, .. } => Ok(stdout),
+        CommandOutcome { code: 0, stdout, .. } => Ok(stdout),
         failed => Err(format!("{failed:?}")),
     })
 }
@@ -225,7 +225,7 @@ fn a_variable_that_cannot_apply_is_named() {
 }
 
 /// Runs a line of the shell in which `node` is `conclave-node`, for its pipes.
-fn shell(net: &Net, line: &str) -> Outcome {
+fn shell(net: &Net, line: &str) -> CommandOutcome {
     let line = net.words(line).join(" ").replace("node ", "\"$0\" ");
     let program = binaries::conclave_node().display().to_string();
     command::run(Path::new("bash"), ["-euo", "pipefail", "-c", &line, &program])

@@ -17,7 +17,7 @@ use conclave_protocol::types::{ClientId, Sequence};
 use conclave_protocol::{applications, wire};
 use std::collections::BTreeSet;
 
-pub(super) struct Draft {
+pub(super) struct SegmentDraft {
     first: Sequence,
     /// The highest block that it may get.
     limit: Sequence,
@@ -30,7 +30,7 @@ pub(super) struct Draft {
     applications: BTreeSet<String>,
 }
 
-impl Draft {
+impl SegmentDraft {
     /// Begins a segment that ends below `successor`, the next one of its folder.
     pub(super) fn new(
         first: Sequence,

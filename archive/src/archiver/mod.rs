@@ -13,7 +13,7 @@ pub use flush::{Flush, last_request};
 use crate::error::{ArchiveError, Cause};
 use crate::layout::{self, MARKER};
 use crate::marker::Marker;
-use crate::reading::{Archive, Listed};
+use crate::reading::{Archive, ListedObject};
 use crate::segment::ProvenSegment;
 use crate::store::{Access, Store};
 use conclave_config::archive::Location;
@@ -24,7 +24,7 @@ use conclave_ledger::storage::Storage;
 use conclave_protocol::frames::client_wire::ArchiveStatus;
 use conclave_protocol::membership::Genesis;
 use conclave_protocol::types::{Sequence, Timestamp};
-use draft::Draft;
+use draft::SegmentDraft;
 use flush::Flushing;
 use parking_lot::Mutex;
 use snapshots::Snapshots;
@@ -89,8 +89,8 @@ struct Writer<S> {
     /// The hash and the time of the block below it, if they are known.
     parent: Option<(Digest, Timestamp)>,
     /// The highest segment that it has written or read.
-    last_segment: Option<Listed>,
-    draft: Option<Draft>,
+    last_segment: Option<ListedObject>,
+    draft: Option<SegmentDraft>,
     /// The segment at `next`, if it is there already and the ledger has not reached its end.
     ahead: Option<ProvenSegment>,
     /// When the next stable checkpoint has to close a segment; `None` while the last segment ends at the newest one.

@@ -4,10 +4,10 @@
 //! lengths they choose.
 
 use super::Writer;
-use super::draft::Draft;
+use super::draft::SegmentDraft;
 use crate::error::{ArchiveError, Cause};
 use crate::layout::{self, with_checksum};
-use crate::reading::Listed;
+use crate::reading::ListedObject;
 use crate::segment::ProvenSegment;
 use conclave_ledger::blocks::StateAt;
 use conclave_ledger::storage::Storage;
@@ -34,7 +34,8 @@ impl<S: Storage> Writer<S> {
                 }
                 successor => {
                     let parent = self.parent.map(|(hash, _)| hash);
-                    self.draft = Some(Draft::new(self.next, successor.map(|it| it.height), parent));
+                    self.draft =
+                        Some(SegmentDraft::new(self.next, successor.map(|it| it.height), parent));
                 }
             }
         }
@@ -57,7 +58,7 @@ impl<S: Storage> Writer<S> {
             }
             match self.store(self.next, draft, &state)? {
                 Some((last, bytes)) => {
-                    self.note(Listed { height: self.next, bytes });
+                    self.note(ListedObject { height: self.next, bytes });
                     self.pass(&last, stable);
                 }
                 // Another writer was first. A listing may not show its segment yet.
@@ -90,7 +91,7 @@ impl<S: Storage> Writer<S> {
         }
     }
 
-    fn note(&mut self, segment: Listed) {
+    fn note(&mut self, segment: ListedObject) {
         self.snapshots.weigh(segment);
         self.last_segment = Some(segment);
     }
@@ -120,7 +121,7 @@ impl<S: Storage> Writer<S> {
     pub(super) fn store(
         &mut self,
         first: Sequence,
-        draft: Draft,
+        draft: SegmentDraft,
         state: &(TransferTarget, StateAt),
     ) -> Result<Option<(BlockHeader, u64)>, ArchiveError> {
         self.check_marker()?;

@@ -3,7 +3,7 @@
 use super::{LOOK, Schedule, Writer};
 use crate::error::{ArchiveError, Cause};
 use crate::layout;
-use crate::reading::{Archive, Listed};
+use crate::reading::{Archive, ListedObject};
 use conclave_crypto::Digest;
 use conclave_ledger::snapshot_file::{self, Chunks, SnapshotError, SnapshotWriter};
 use conclave_ledger::storage::Storage;
@@ -18,7 +18,7 @@ const PAUSE_FACTOR: u32 = 4;
 
 /// The newest snapshot of an archive, and the segments since.
 pub(super) struct Snapshots {
-    pub(super) newest: Option<Listed>,
+    pub(super) newest: Option<ListedObject>,
     /// Why the last upload has failed, and when the next may begin.
     failure: Option<(ArchiveError, Instant)>,
     later_bytes: u64,
@@ -46,7 +46,7 @@ impl Snapshots {
         Ok(snapshots)
     }
 
-    pub(super) fn weigh(&mut self, segment: Listed) {
+    pub(super) fn weigh(&mut self, segment: ListedObject) {
         if self.newest.is_some_and(|it| it.height < segment.height) {
             self.later_bytes = self.later_bytes.saturating_add(segment.bytes);
         }
@@ -57,7 +57,7 @@ impl Snapshots {
         self.newest.is_none_or(|it| self.later_bytes >= it.bytes.max(self.least_bytes))
     }
 
-    fn take(&mut self, newest: Listed) {
+    fn take(&mut self, newest: ListedObject) {
         (self.newest, self.later_bytes) = (Some(newest), 0);
     }
 }
@@ -156,7 +156,7 @@ impl<S: Storage> Writer<S> {
         self.check_marker()?;
         upload.finish()?;
         tracing::info!(height = height.0, bytes = summary.bytes, "archived a snapshot");
-        self.snapshots.take(Listed { height, bytes: summary.bytes });
+        self.snapshots.take(ListedObject { height, bytes: summary.bytes });
         Ok(())
     }
 }

@@ -4,7 +4,7 @@ mod fixture;
 mod lives;
 
 use crate::layout::{self, FOLDER_HEIGHTS, MARKER, with_checksum};
-use crate::{Bookmark, Cause, Found, Segment};
+use crate::{ArchivePresence, Bookmark, Cause, Segment};
 use conclave_protocol::receipt::AnyReceipt;
 use conclave_protocol::types::{Epoch, RequestPosition, Sequence};
 use fixture::{Folder, Replica};
@@ -226,7 +226,7 @@ fn a_folder_without_its_marker_stays_empty() {
     fs::remove_file(folder.path(MARKER)).unwrap();
     assert_eq!(
         crate::find(&folder.store(), folder.genesis.cluster()),
-        Ok(Found::Unmarked(Sequence(1)))
+        Ok(ArchivePresence::Unmarked(Sequence(1)))
     );
     crate::init(&folder.store(), folder.genesis.cluster(), Sequence(1)).unwrap();
     replica.archive().unwrap();

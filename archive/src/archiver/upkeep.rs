@@ -1,7 +1,7 @@
 //! Goes over old segments: writes again those that are missing, and reads back those that are about to be pruned.
 
 use super::Writer;
-use super::draft::Draft;
+use super::draft::SegmentDraft;
 use crate::error::{ArchiveError, Cause};
 use crate::layout::{self, folder_start};
 use crate::reading::Archive;
@@ -126,7 +126,7 @@ impl<S: Storage> Writer<S> {
         if state.0.height().next() < end {
             return Err(ArchiveError::missing(&name));
         }
-        let mut draft = Draft::new(first, Some(end), None);
+        let mut draft = SegmentDraft::new(first, Some(end), None);
         draft.fill(&self.replica.ledger, state.0.height())?;
         if self.store(first, draft, &state)?.is_some() {
             tracing::warn!("{name} was missing, and is written again");

@@ -12,7 +12,7 @@ mod settings;
 mod tests;
 mod words;
 
-pub use runner::Stop;
+pub use runner::StopSignal;
 
 use crate::error::{ArchiveError, Cause};
 use bytes::Bytes;
@@ -45,7 +45,7 @@ pub struct Access {
     /// The directories of a replica. An archive on one of their disks leaves 512 MiB free.
     pub spared: Vec<PathBuf>,
     /// Ends all waiting.
-    pub stop: Stop,
+    pub stop: StopSignal,
 }
 
 /// The objects of one archive. Cheap to clone.

@@ -2,7 +2,7 @@
 
 /// A line that is neither a comment nor the start of a section.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Line {
+pub(super) struct ProfileLine {
     /// From 1.
     pub(super) number: usize,
     /// In lower case.
@@ -14,7 +14,7 @@ pub(super) struct Line {
 /// What a file says about one profile.
 #[derive(Default)]
 pub(super) struct Profile {
-    pub(super) lines: Vec<Line>,
+    pub(super) lines: Vec<ProfileLine>,
     pub(super) has_section: bool,
 }
 
@@ -62,11 +62,11 @@ fn section(text: &str, mut is_meant: bool, titles: &[&[&str]]) -> Profile {
     profile
 }
 
-fn parse(number: usize, line: &str) -> Line {
+fn parse(number: usize, line: &str) -> ProfileLine {
     let line = line.trim_start_matches("export ").trim_start();
     let end = line.find(|it: char| it.is_whitespace() || "=:".contains(it));
     let (name, rest) = line.split_at(end.unwrap_or(line.len()));
     let value = rest.trim_start().strip_prefix(['=', ':']);
     let value = value.map(|it| it.trim().trim_matches(['"', '\'']).to_owned());
-    Line { number, name: name.to_ascii_lowercase(), value }
+    ProfileLine { number, name: name.to_ascii_lowercase(), value }
 }

@@ -15,7 +15,7 @@ const CLEAN_UP_MAX: Duration = Duration::from_secs(1);
 
 /// A request to stop waiting. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct Stop(Arc<Signal>);
+pub struct StopSignal(Arc<Signal>);
 
 #[derive(Debug, Default)]
 struct Signal {
@@ -24,7 +24,7 @@ struct Signal {
     callers: Notify,
 }
 
-impl Stop {
+impl StopSignal {
     /// Ends every present and later wait.
     pub fn set(&self) {
         *self.0.is_set.lock() = true;
@@ -50,11 +50,11 @@ impl Stop {
 pub(super) struct Runner {
     /// `None` only while it is dropped.
     runtime: Option<Runtime>,
-    stop: Stop,
+    stop: StopSignal,
 }
 
 impl Runner {
-    pub(super) fn new(stop: Stop) -> Result<Self, ArchiveError> {
+    pub(super) fn new(stop: StopSignal) -> Result<Self, ArchiveError> {
         let runtime = Builder::new_current_thread().enable_all().thread_name("archive-io").build();
         let runtime = runtime.map_err(|error| {
             Cause::Unreachable.because(format!("cannot reach the store: {error}"))
@@ -88,7 +88,7 @@ impl Runner {
         done.map_err(|error| Cause::Unreachable.because(format!("cannot {action}: {error}")))
     }
 
-    /// As [`Stop::sleep`].
+    /// As [`StopSignal::sleep`].
     pub(super) fn pause(&self, time: Duration) -> bool {
         self.stop.sleep(time)
     }

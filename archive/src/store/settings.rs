@@ -6,7 +6,7 @@
 #[cfg(test)]
 mod tests;
 
-use super::profile::{Line, Profile};
+use super::profile::{Profile, ProfileLine};
 use conclave_config::archive::{CREDENTIALS_FILE_NAME, read_credentials};
 use conclave_system::places::HOME_VARIABLE;
 use object_store::ClientConfigKey;
@@ -158,11 +158,11 @@ impl Settings {
     /// Other programs keep their own settings in the files of AWS's tools, but not in the replica's.
     fn of_file(
         file: &Path,
-        lines: Vec<Line>,
+        lines: Vec<ProfileLine>,
         misspellings: &mut Vec<Misspelling>,
     ) -> Result<Self, String> {
         let (mut settings, source) = (Self::default(), file.display().to_string());
-        for Line { number, name, value } in lines {
+        for ProfileLine { number, name, value } in lines {
             if let Some((name, value)) = Name::parse(&name).zip(value) {
                 settings.set(name, &value, &source);
                 continue;

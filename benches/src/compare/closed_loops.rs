@@ -1,6 +1,6 @@
 //! The load of `conclave bench` for clients of any kind.
 
-use conclave_client::cli::bench::recorder::{Ended, Recorder};
+use conclave_client::cli::bench::recorder::{Recorder, TxnOutcome};
 use conclave_client::cli::for_demo::Loops;
 use futures_util::future::try_join_all;
 use std::cell::RefCell;
@@ -20,7 +20,7 @@ pub(super) async fn run<C: AsyncFnMut() -> Result<(), Error>>(
         while Instant::now() < window.end {
             let start = Instant::now();
             request().await?;
-            recorder.borrow_mut().record(start, Instant::now(), operations, Ended::Committed);
+            recorder.borrow_mut().record(start, Instant::now(), operations, TxnOutcome::Committed);
         }
         Ok::<_, Error>(())
     };

@@ -105,7 +105,11 @@ impl Cluster {
     ) -> Result<Sample, Failure> {
         let run = || -> Result<_, Failure> {
             let clients = [self.testnet.connect(false)?, self.testnet.connect(false)?];
-            Ok(coordination::Run { clients, warm_up: loops.warm_up, duration: loops.duration })
+            Ok(coordination::CoordinationRun {
+                clients,
+                warm_up: loops.warm_up,
+                duration: loops.duration,
+            })
         };
         match load {
             // The random keys of earlier releases do not mix with those of the run before.

@@ -1,6 +1,6 @@
 //! The loads on watches, leases and locks. They run in this process, through the library.
 
-use conclave_client::cli::bench::recorder::{Ended, Recorder, Window};
+use conclave_client::cli::bench::recorder::{Recorder, TxnOutcome, Window};
 use conclave_client::cli::bench::schedule::Schedule;
 use conclave_client::cli::output::Failure;
 use conclave_client::{Client, KeepAlive, WatchOptions, Watcher};
@@ -28,13 +28,13 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const LOCK: &[u8] = b"bench/lock";
 
 /// Two clients of one cluster, each with its own connections, and the times of a run.
-pub(super) struct Run {
+pub(super) struct CoordinationRun {
     pub(super) clients: [Client; 2],
     pub(super) warm_up: Duration,
     pub(super) duration: Duration,
 }
 
-impl Run {
+impl CoordinationRun {
     /// One client watches a key with each watcher, and the other puts these keys in turn. The latencies of a put and of
     /// its event both count from the start of the put.
     pub(super) async fn watchers(&self, sizes: Sizes) -> Result<Sample, Failure> {
@@ -57,13 +57,13 @@ impl Run {
             }
             undelivered.set(undelivered.get() + 1);
             writer.put(&key(index), &stamped(start - origin)).await?;
-            puts.borrow_mut().record(start, Instant::now(), 1, Ended::Committed);
+            puts.borrow_mut().record(start, Instant::now(), 1, TxnOutcome::Committed);
         };
         let watch = async |mut watcher: Watcher| -> Result<(), Failure> {
             loop {
                 for event in watcher.next().await.map_err(failed)?.events {
                     let start = origin + stamp_of(&event.entry.value)?;
-                    events.borrow_mut().record(start, Instant::now(), 1, Ended::Committed);
+                    events.borrow_mut().record(start, Instant::now(), 1, TxnOutcome::Committed);
                     let left = undelivered.get().checked_sub(1);
                     undelivered.set(left.ok_or_else(|| failed("an event came twice"))?);
                 }
@@ -125,7 +125,7 @@ impl Run {
             };
             let acquire = async { Ok((waiter.lock(LOCK, LEASE_TTL).await?, Instant::now())) };
             let (start, (lock, acquired)) = tokio::try_join!(unlock, acquire)?;
-            recorder.record(start, acquired, 1, Ended::Committed);
+            recorder.record(start, acquired, 1, TxnOutcome::Committed);
             held = lock;
             if acquired >= window.end {
                 break;

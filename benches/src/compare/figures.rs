@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::plan::{Case, Load, Plan, System};
-use super::usage::Usage;
+use super::usage::UsagePerOperation;
 
 /// The result of one run. The fields up to `mean_bundle` are those of `conclave bench -w json`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -34,7 +34,7 @@ pub(super) struct Sample {
     pub(super) replicas_cores: Option<f64>,
     /// The same of the client.
     pub(super) client_cores: Option<f64>,
-    pub(super) usage: Option<Usage>,
+    pub(super) usage: Option<UsagePerOperation>,
 }
 
 impl Sample {
@@ -82,7 +82,7 @@ impl Sample {
 
 /// One case in one round.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Run {
+pub(super) struct CaseRun {
     pub(super) case: Case,
     pub(super) round: u32,
     pub(super) sample: Sample,
@@ -125,7 +125,7 @@ pub(super) struct Figures {
     pub(super) cometbft_version: Option<String>,
     pub(super) machine: Machine,
     pub(super) plan: Plan,
-    pub(super) runs: Vec<Run>,
+    pub(super) runs: Vec<CaseRun>,
     pub(super) growth: Vec<Growth>,
     /// A message for each run that gave no figures.
     pub(super) failures: Vec<String>,
@@ -171,7 +171,7 @@ impl Figures {
                     }
                     None => eprintln!("{rate}/s, p50 {p50} ms"),
                 }
-                self.runs.push(Run { case, round, sample });
+                self.runs.push(CaseRun { case, round, sample });
             }
             Err(failure) => self.add_failure(case, &failure),
         }
@@ -211,7 +211,7 @@ impl Figures {
     }
 
     /// The runs of this case, by round.
-    pub(super) fn runs_of(&self, case: Case) -> impl Iterator<Item = &Run> {
+    pub(super) fn runs_of(&self, case: Case) -> impl Iterator<Item = &CaseRun> {
         self.runs.iter().filter(move |run| run.case == case)
     }
 }

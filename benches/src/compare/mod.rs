@@ -38,7 +38,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use figures::{Figures, Growth};
 use measure::Bench;
-use plan::{Case, GROWTH_VALUE_BYTES, Part, Plan, Sizes, System};
+use plan::{Case, ComparisonPart, GROWTH_VALUE_BYTES, Plan, Sizes, System};
 
 /// The file with every figure of every run.
 const FIGURES: &str = "figures.json";
@@ -55,7 +55,7 @@ struct Arguments {
     out: PathBuf,
     /// Measures only these rows and plots
     #[arg(long, value_delimiter = ',', value_name = "NAME,…")]
-    only: Vec<Part>,
+    only: Vec<ComparisonPart>,
     /// How often each case is measured
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100), value_name = "N")]
     rounds: u32,
@@ -105,7 +105,7 @@ pub fn main() -> std::process::ExitCode {
 }
 
 fn run(arguments: &Arguments) -> Result<(), Failure> {
-    if arguments.only.contains(&Part::Links) {
+    if arguments.only.contains(&ComparisonPart::Links) {
         uplinks::enter_namespace()?;
     }
     let out = &arguments.out;
@@ -139,7 +139,7 @@ async fn measure(arguments: &Arguments, runner: &Runner) -> Result<Figures, Fail
     let baseline = arguments.baseline.as_deref().map(conclave::Programs::in_directory);
     let plan = Plan {
         baseline: baseline.as_ref().map(conclave::Programs::version).transpose()?,
-        parts: if only.is_empty() { Part::usual() } else { only.clone() },
+        parts: if only.is_empty() { ComparisonPart::usual() } else { only.clone() },
         replicas: arguments.replicas.clone(),
         members: BTreeSet::from_iter(&arguments.members).into_iter().copied().collect(),
         rounds: *rounds,

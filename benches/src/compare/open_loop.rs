@@ -1,6 +1,6 @@
 //! Requests that arrive at a fixed rate, whether or not the earlier ones have ended.
 
-use conclave_client::cli::bench::recorder::{Ended, Recorder};
+use conclave_client::cli::bench::recorder::{Recorder, TxnOutcome};
 use conclave_client::cli::for_demo::Loops;
 use futures_util::stream::{FuturesUnordered, TryStreamExt as _};
 use std::time::{Duration, Instant};
@@ -30,7 +30,7 @@ pub(super) async fn run(
         times.take_while(|due| *due < window.end).enumerate().map(timed).collect();
     let mut recorder = Recorder::new(window);
     while let Some((due, ended)) = requests.try_next().await? {
-        recorder.record(due, ended, 1, Ended::Committed);
+        recorder.record(due, ended, 1, TxnOutcome::Committed);
     }
     Ok(Sample::of(&recorder)?)
 }

@@ -22,7 +22,7 @@ const RAFT_REPLICAS_MAX: usize = 9;
 /// A row of the table or a plot, as `--only` names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum Part {
+pub(super) enum ComparisonPart {
     /// PBFT against etcd, 256 clients
     Puts,
     /// The same with receipts
@@ -318,7 +318,7 @@ pub(super) enum Metric {
 /// A row of the table: the ratio of a metric in the first case to that in the second.
 #[derive(Clone)]
 pub(super) struct Row {
-    pub(super) part: Part,
+    pub(super) part: ComparisonPart,
     pub(super) title: String,
     pub(super) metric: Metric,
     pub(super) cases: [Case; 2],
@@ -327,7 +327,7 @@ pub(super) struct Row {
 impl Row {
     /// The rows that compare its first case with the same case of the baseline.
     fn against_baseline(self) -> Vec<Self> {
-        use Part::{Distant, Endless, Identities, OneClient, Puts, Raft, Transactions};
+        use ComparisonPart::{Distant, Endless, Identities, OneClient, Puts, Raft, Transactions};
         let Self { part, title, metric, cases: [case, other] } = self;
         let row = |title, metric| Self { part, title, metric, cases: [case, case.of_baseline()] };
         let mut rows = Vec::new();
@@ -353,7 +353,7 @@ const RIVALS: [[System; 2]; 4] = {
     [[Pbft, Comet], [Tendermint, Comet], [Pbft, Etcd], [Raft, Etcd]]
 };
 
-impl Part {
+impl ComparisonPart {
     /// Those that are measured unless `--only` names others.
     pub(super) fn usual() -> Vec<Self> {
         Self::value_variants().iter().copied().filter(|part| *part != Self::Links).collect()
@@ -532,7 +532,7 @@ impl Part {
 /// The choices of one comparison.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Plan {
-    pub(super) parts: Vec<Part>,
+    pub(super) parts: Vec<ComparisonPart>,
     /// The sizes in the plot of replicas.
     pub(super) replicas: Vec<usize>,
     /// The same on limited links.
@@ -553,7 +553,7 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    pub(super) fn has(&self, part: Part) -> bool {
+    pub(super) fn has(&self, part: ComparisonPart) -> bool {
         self.parts.contains(&part)
     }
 
@@ -565,14 +565,14 @@ impl Plan {
     /// The cases of one round, each once. Those with the same load follow each other, since they are compared.
     pub(super) fn cases(&self) -> Vec<Case> {
         let mut cases: Vec<Case> = self.rows().flat_map(|row| row.cases).collect();
-        if self.has(Part::LatencyPlot) {
+        if self.has(ComparisonPart::LatencyPlot) {
             cases.extend(
                 CURVE_CLIENTS
                     .iter()
                     .flat_map(|clients| System::PLOTTED.map(|it| it.with(*clients))),
             );
         }
-        if self.has(Part::ReplicasPlot) {
+        if self.has(ComparisonPart::ReplicasPlot) {
             cases.extend(self.replicas.iter().copied().map(Case::of_replicas));
         }
         cases.sort_by_key(|it| {
@@ -587,7 +587,7 @@ impl Plan {
     pub(super) fn growth(&self) -> Vec<Case> {
         let baseline = self.baseline.iter().map(|_| System::Pbft.in_bulk().of_baseline());
         let cases = baseline.chain(System::PLOTTED.map(System::in_bulk));
-        cases.filter(|_| self.has(Part::GrowthPlot)).collect()
+        cases.filter(|_| self.has(ComparisonPart::GrowthPlot)).collect()
     }
 
     /// One of the runs that make a ledger grow.

@@ -4,8 +4,8 @@ use conclave_client::cli::for_demo::{
     Axis, CURVE_CLIENTS, Chart, Point, SIDES, Spread, curve, median_of, number,
 };
 
-use super::figures::{Figures, Run, Sample};
-use super::plan::{Case, Part, System};
+use super::figures::{CaseRun, Figures, Sample};
+use super::plan::{Case, ComparisonPart, System};
 use super::uplinks::MBIT;
 
 /// The most points of a line in the plot of growth; more would show only noise.
@@ -14,10 +14,10 @@ const POINTS_MAX: usize = 16;
 /// The name and the content of each plot that was asked for and has figures.
 pub(super) fn all(figures: &Figures) -> Vec<(&'static str, String)> {
     let plots = [
-        (Part::LatencyPlot, "latency.svg", latency(figures)),
-        (Part::GrowthPlot, "growth.svg", growth(figures)),
-        (Part::ReplicasPlot, "replicas.svg", replicas(figures)),
-        (Part::Links, "links.svg", links(figures)),
+        (ComparisonPart::LatencyPlot, "latency.svg", latency(figures)),
+        (ComparisonPart::GrowthPlot, "growth.svg", growth(figures)),
+        (ComparisonPart::ReplicasPlot, "replicas.svg", replicas(figures)),
+        (ComparisonPart::Links, "links.svg", links(figures)),
     ];
     let wanted = plots.into_iter().filter(|(part, ..)| figures.plan.has(*part));
     wanted.filter_map(|(_, name, svg)| Some((name, svg?))).collect()
@@ -29,7 +29,7 @@ type Series = (System, Vec<(f64, f64)>);
 fn latency(figures: &Figures) -> Option<String> {
     let runs = |system: System| -> Vec<Point> {
         let runs = CURVE_CLIENTS.iter().flat_map(|clients| figures.runs_of(system.with(*clients)));
-        let point = |run: &Run| {
+        let point = |run: &CaseRun| {
             let Sample { ops_per_second, p50_ms, p99_ms, .. } = run.sample;
             Point { clients: run.case.clients, ops_per_second, p50_ms, p99_ms }
         };

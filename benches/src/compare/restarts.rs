@@ -1,6 +1,6 @@
 //! A rolling restart under steady puts: each node in turn is stopped in order, stays away for a while, and is started again.
 
-use conclave_client::cli::bench::recorder::{Ended, Recorder, Window};
+use conclave_client::cli::bench::recorder::{Recorder, TxnOutcome, Window};
 use conclave_client::cli::output::Failure;
 use conclave_config::ExitCode;
 use futures_util::stream::{FuturesUnordered, TryStreamExt as _};
@@ -99,7 +99,9 @@ impl Balancer {
         }
         let mut recorder = Recorder::new(Window::new(start, Duration::ZERO, start.elapsed()));
         times.extend(puts.try_collect::<Vec<_>>().await.map_err(failed)?);
-        times.into_iter().for_each(|(due, ended)| recorder.record(due, ended, 1, Ended::Committed));
+        times
+            .into_iter()
+            .for_each(|(due, ended)| recorder.record(due, ended, 1, TxnOutcome::Committed));
         Sample::of(&recorder)
     }
 }

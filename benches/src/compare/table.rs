@@ -6,17 +6,17 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::comet::FLOOD_AHEAD;
-use super::figures::{Figures, Growth, Run, Sample};
+use super::figures::{CaseRun, Figures, Growth, Sample};
 use super::open_loop::{OCCASIONAL_WRITERS, STEADY_RATE};
-use super::plan::{Case, LEASE_TTL, Metric, Part, Row, Sizes, System, VALUE_BYTES};
+use super::plan::{Case, ComparisonPart, LEASE_TTL, Metric, Row, Sizes, System, VALUE_BYTES};
 use super::relay::DELAY;
-use super::usage::Usage;
+use super::usage::UsagePerOperation;
 use super::{restarts, uplinks};
 
 /// A row with its figures.
 #[derive(Debug, Serialize)]
-struct Line {
-    row: Part,
+struct TableLine {
+    row: ComparisonPart,
     title: String,
     unit: &'static str,
     first: Option<Spread>,
@@ -27,9 +27,9 @@ struct Line {
     mean_bundle: Option<f64>,
 }
 
-impl Line {
+impl TableLine {
     fn new(Row { part, title, metric, cases }: Row, figures: &Figures) -> Self {
-        let value = |run: &Run, side: usize| match metric {
+        let value = |run: &CaseRun, side: usize| match metric {
             Metric::Throughput => Some(run.sample.ops_per_second),
             Metric::Latency => Some(run.sample.p50_ms),
             Metric::TailLatency => Some(run.sample.p99_ms),
@@ -82,8 +82,8 @@ impl Line {
     }
 }
 
-fn lines(figures: &Figures) -> Vec<Line> {
-    figures.plan.rows().map(|row| Line::new(row, figures)).collect()
+fn lines(figures: &Figures) -> Vec<TableLine> {
+    figures.plan.rows().map(|row| TableLine::new(row, figures)).collect()
 }
 
 pub(super) fn json(figures: &Figures) -> Value {
@@ -92,7 +92,7 @@ pub(super) fn json(figures: &Figures) -> Value {
 
 pub(super) fn markdown(figures: &Figures) -> String {
     let conditions = conditions(figures).join("\n");
-    let rows: String = lines(figures).iter().map(Line::markdown).collect();
+    let rows: String = lines(figures).iter().map(TableLine::markdown).collect();
     let tables = [
         ("| | ratio | numerator | denominator | mean bundle |", rows),
         (
@@ -113,7 +113,7 @@ pub(super) fn markdown(figures: &Figures) -> String {
 /// A row for each case of the first table whose nodes were measured.
 fn usage(figures: &Figures) -> String {
     let row = |case: Case| {
-        let median = |figure: fn(Usage) -> f64| {
+        let median = |figure: fn(UsagePerOperation) -> f64| {
             median_of(figures.runs_of(case).filter_map(|run| run.sample.usage.map(figure)))
                 .map(number)
         };
@@ -191,28 +191,28 @@ fn conditions(figures: &Figures) -> Vec<String> {
             None => "CometBFT is not installed, so the rows that compare with it have only Conclave's figures.".to_owned(),
         });
     }
-    if plan.has(Part::Cometbft) && figures.cometbft_version.is_some() {
+    if plan.has(ComparisonPart::Cometbft) && figures.cometbft_version.is_some() {
         sentences.push(format!(
             "Its clients that do not wait kept up to {} transactions uncommitted; their runs, and those with its defaults, took three times as long.",
             thousands(FLOOD_AHEAD)
         ));
     }
-    if plan.has(Part::Unequal) {
+    if plan.has(ComparisonPart::Unequal) {
         sentences.push(format!(
             "The {OCCASIONAL_WRITERS} occasional writers each put once a second, with a signing key of their own."
         ));
     }
-    if plan.has(Part::Steady) {
+    if plan.has(ComparisonPart::Steady) {
         sentences.push(format!("Steady arrivals were {STEADY_RATE} puts a second."));
     }
-    if plan.has(Part::Restarts) {
+    if plan.has(ComparisonPart::Restarts) {
         sentences.push(format!(
             "In a rolling restart each node was away for {} s, under {} puts a second.",
             restarts::PAUSE.as_secs(),
             restarts::RATE
         ));
     }
-    if plan.has(Part::Links) {
+    if plan.has(ComparisonPart::Links) {
         sentences.push(format!(
             "On limited links each node sent at most {} Mbit/s, and the 256 clients as much as they liked; those runs took three times as long.",
             uplinks::MBIT
@@ -278,7 +278,7 @@ mod tests {
     use super::*;
     use conclave_client::cli::for_demo::{Keys, KeysOrder, Machine};
 
-    fn figures(part: Part, runs: &[(Case, u32, f64)]) -> Figures {
+    fn figures(part: ComparisonPart, runs: &[(Case, u32, f64)]) -> Figures {
         let (parts, replicas) = (vec![part], Vec::new());
         let sizes = Sizes { watchers: 1_000, write_rate: 3_000, leases: 10_000 };
         let plan = Plan {
@@ -297,7 +297,7 @@ mod tests {
         for &(case, round, value) in runs {
             let sample =
                 Sample { ops_per_second: value, cpu_us_per_op: Some(value), ..Sample::default() };
-            figures.runs.push(Run { case, round, sample });
+            figures.runs.push(CaseRun { case, round, sample });
         }
         figures
     }
@@ -312,7 +312,7 @@ mod tests {
             (etcd, 2, 200.0),
             (etcd, 3, 100.0),
         ];
-        let text = markdown(&figures(Part::Puts, &runs));
+        let text = markdown(&figures(ComparisonPart::Puts, &runs));
         let row = "| 2.00 (1.00 to 3.00) | 300 puts/s (200 to 900) | 150 puts/s (100 to 200) |";
         assert!(text.contains(row), "{text}");
     }
@@ -320,7 +320,7 @@ mod tests {
     #[test]
     fn events_are_compared_with_the_puts_of_their_own_run_and_the_true_rate_is_named() {
         let case = Case { load: Load::Watchers, ..System::Pbft.with(2) };
-        let mut figures = figures(Part::Watchers, &[(case, 1, 2500.0)]);
+        let mut figures = figures(ComparisonPart::Watchers, &[(case, 1, 2500.0)]);
         let sample = &mut figures.runs[0].sample;
         (sample.event_p99_ms, sample.p99_ms) = (Some(300.0), 200.0);
         let text = markdown(&figures);
@@ -330,7 +330,7 @@ mod tests {
 
     #[test]
     fn the_growth_of_an_earlier_release_keeps_its_conditions_and_gains_no_figure() {
-        let mut file = json!(figures(Part::GrowthPlot, &[]));
+        let mut file = json!(figures(ComparisonPart::GrowthPlot, &[]));
         let plan = file["plan"].as_object_mut().expect("an object");
         plan.retain(|key, _| !["keys_order", "growth_value_bytes"].contains(&key.as_str()));
         let sample = json!({"operations": 2000, "duration_s": 20.0, "ops_per_second": 100.0, "p50_ms": 1.0, "p99_ms": 2.0, "errors": 0});
@@ -342,7 +342,7 @@ mod tests {
 
     #[test]
     fn a_ledger_grows_with_the_keys_and_values_that_the_conditions_name() {
-        let mut figures = figures(Part::GrowthPlot, &[]);
+        let mut figures = figures(ComparisonPart::GrowthPlot, &[]);
         figures.plan.growth_value_bytes = Some(64);
         let case = System::Pbft.in_bulk();
         figures.growth.push(Growth::new(case));
@@ -354,7 +354,7 @@ mod tests {
     #[test]
     fn missing_runs_are_named_unless_their_program_is_not_installed() {
         let runs = [1, 2, 3].map(|round| (System::Pbft.with(256), round, 900.0));
-        let mut figures = figures(Part::Puts, &runs);
+        let mut figures = figures(ComparisonPart::Puts, &runs);
         assert!(!markdown(&figures).contains("interrupted"));
         figures.etcd_version = Some("3.4".to_owned());
         assert!(markdown(&figures).contains("interrupted"));
@@ -363,7 +363,7 @@ mod tests {
     #[test]
     fn cpu_time_is_divided_by_the_number_of_replicas() {
         let runs = [(Case::of_replicas(31), 1, 3100.0), (Case::of_replicas(4), 1, 200.0)];
-        let text = markdown(&figures(Part::Cpu, &runs));
+        let text = markdown(&figures(ComparisonPart::Cpu, &runs));
         assert!(text.contains("| 2.00 | 100 µs | 50.0 µs |"), "{text}");
     }
 }

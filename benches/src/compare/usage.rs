@@ -12,7 +12,7 @@ const INTERVAL: Duration = Duration::from_millis(250);
 
 /// The resources for one operation.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Usage {
+pub(super) struct UsagePerOperation {
     /// CPU time of the busiest node.
     pub(super) node_us: f64,
     /// CPU time of the busiest thread of any node.
@@ -50,7 +50,7 @@ impl Readings {
     }
 
     /// The usage in the busiest span of this length, which leaves out the load's preparation and its end.
-    pub(super) fn usage(&self, span: Duration, ops_per_second: f64) -> Option<Usage> {
+    pub(super) fn usage(&self, span: Duration, ops_per_second: f64) -> Option<UsagePerOperation> {
         let spans = self.0.iter().filter_map(|(start, before)| {
             let (end, after) = self.0.iter().find(|(end, _)| *end >= *start + span)?;
             let operations = (*end - *start).as_secs_f64() * ops_per_second;
@@ -58,7 +58,7 @@ impl Readings {
                 after.iter().zip(before).map(|(now, then)| now.since(then)).collect();
             let threads = nodes.iter().flat_map(|node| node.threads_ns.values().copied());
             let written: u64 = nodes.iter().map(|node| node.written_bytes).sum();
-            Some(Usage {
+            Some(UsagePerOperation {
                 node_us: nodes.iter().map(|node| node.cpu_ns).max()? as f64 / 1e3 / operations,
                 thread_us: threads.max()? as f64 / 1e3 / operations,
                 written_bytes: written as f64 / nodes.len() as f64 / operations,
@@ -128,7 +128,7 @@ mod tests {
             (start + second, vec![node([10, 0], 0), node([0, 0], 1000)]),
             (start + 2 * second, vec![node([310, 300], 2000), node([0, 400], 5000)]),
         ]);
-        let usage = Usage { node_us: 600.0, thread_us: 400.0, written_bytes: 3.0 };
+        let usage = UsagePerOperation { node_us: 600.0, thread_us: 400.0, written_bytes: 3.0 };
         assert_eq!(readings.usage(second, 1000.0), Some(usage));
         assert_eq!(readings.usage(3 * second, 1000.0), None);
     }

@@ -3,7 +3,7 @@
 use conclave_client_core::browser_core::NoReply;
 use conclave_client_core::header_claims::MarkedHeader;
 use conclave_crypto::signature::Signature;
-use conclave_protocol::frames::browse_wire::{Entry, Query, Reply};
+use conclave_protocol::frames::browse_wire::{BlockEntry, Query, Reply};
 use conclave_protocol::membership::{Member, Membership};
 use conclave_protocol::message::{BlockHeader, SignedRequest};
 use conclave_protocol::protocols::EngineKind;
@@ -97,13 +97,13 @@ impl Browser {
             };
             next = page.last().map_or(end, |last| last.path.index + 1);
             let size =
-                |it: &Entry| it.request.operations().map_or(0, <[u8]>::len) + it.result.len();
+                |it: &BlockEntry| it.request.operations().map_or(0, <[u8]>::len) + it.result.len();
             bytes += page.iter().map(size).sum::<usize>();
             entries.extend(page);
         }
         let clients = entries.iter().map(|entry| entry.request.key().client);
         self.learn_clients(Vec::from_iter(clients)).await;
-        let request = |Entry { request, result, path, .. }| {
+        let request = |BlockEntry { request, result, path, .. }| {
             let author = self.author(request.key().client, self.sent_as_client(&request, &result));
             BlockRequest { index: path.index, author, request, result }
         };
@@ -116,7 +116,7 @@ impl Browser {
     pub(super) async fn visit(
         &mut self,
         height: Sequence,
-        mut visitor: impl FnMut(&Entry),
+        mut visitor: impl FnMut(&BlockEntry),
     ) -> Result<(), BrowseError> {
         let header = self.header(height).await?.header;
         let mut next = 0;
@@ -138,8 +138,8 @@ impl Browser {
         header: &BlockHeader,
         index: u32,
         limit: u32,
-        mut accept: impl FnMut(&Self, &[u8], &[Entry]) -> Result<(), NoReply>,
-    ) -> Result<Vec<Entry>, BrowseError> {
+        mut accept: impl FnMut(&Self, &[u8], &[BlockEntry]) -> Result<(), NoReply>,
+    ) -> Result<Vec<BlockEntry>, BrowseError> {
         let height = header.height;
         let query = Query::Block { from: RequestPosition { height, index }, limit };
         let mut asked = BTreeSet::new();

@@ -1,7 +1,7 @@
 //! Fetches evidence files.
 
 use conclave_client_core::browser_core::NoReply;
-use conclave_protocol::evidence::{Accusation, EVIDENCE_BYTES_MAX, EvidenceFile, Proven};
+use conclave_protocol::evidence::{Accusation, EVIDENCE_BYTES_MAX, EvidenceFile, ProvenEvidence};
 use conclave_protocol::frames::browse_wire::{PAGE_BYTES_MAX, Query, Reply};
 use conclave_protocol::membership::Member;
 
@@ -16,7 +16,7 @@ impl Browser {
     pub async fn evidence(
         &mut self,
         accusation: &Accusation,
-    ) -> Result<(EvidenceFile, Proven), BrowseError> {
+    ) -> Result<(EvidenceFile, ProvenEvidence), BrowseError> {
         // The accused replica has the least reason to help.
         self.core.replicas.sort_by_key(|replica| replica.id == accusation.culprit);
         for replica in self.core.replicas.clone() {
@@ -32,7 +32,7 @@ impl Browser {
         &self,
         replica: &Member,
         accusation: &Accusation,
-    ) -> Result<(EvidenceFile, Proven), NoReply> {
+    ) -> Result<(EvidenceFile, ProvenEvidence), NoReply> {
         let mut file = Vec::new();
         // A correct replica sends full pages, so this many are enough for the longest file.
         for _ in 0..EVIDENCE_BYTES_MAX.div_ceil(PAGE_BYTES_MAX) {

@@ -6,7 +6,7 @@ use conclave_client_core::header_claims::{HeaderClaims, MarkedHeader};
 use conclave_crypto::Digest;
 use conclave_protocol::anchors;
 use conclave_protocol::epoch_chain::EpochLink;
-use conclave_protocol::frames::browse_wire::{Entry, ITEMS_MAX, Query, Reply};
+use conclave_protocol::frames::browse_wire::{BlockEntry, ITEMS_MAX, Query, Reply};
 use conclave_protocol::receipt::HEADERS_MAX;
 use conclave_protocol::state_proof::RowName;
 use conclave_protocol::types::Sequence;
@@ -95,7 +95,7 @@ impl Browser {
 
     /// Establishes the headers against which these entries are checked. The steps grow, so that invented entries cause work only
     /// in proportion to the true ones before them.
-    pub(super) async fn establish_for(&mut self, entries: &[Entry]) {
+    pub(super) async fn establish_for(&mut self, entries: &[BlockEntry]) {
         let mut step = 0..0;
         while entries[step.end..].iter().any(|it| !self.core.headers.contains_key(&it.height))
             && entries[step.clone()].iter().all(|it| self.core.check(it).is_ok())

@@ -3,7 +3,7 @@
 use conclave_client_core::browser_core::{
     ChangeBatch, EarlierWalk, LifeWalk, NoReply, ProvenChange,
 };
-use conclave_protocol::frames::browse_wire::{Entry, PageEnd, Query, Reply, Unavailable};
+use conclave_protocol::frames::browse_wire::{BlockEntry, PageEnd, Query, Reply, Unavailable};
 use conclave_protocol::frames::read_wire::Consistency;
 use conclave_protocol::key_changes::KeyChange;
 use conclave_protocol::membership::Member;
@@ -363,7 +363,7 @@ impl Browser {
         walk: &EarlierWalk<'_>,
         query: &Query,
         needs_all: bool,
-    ) -> Option<(Vec<Entry>, PageEnd, Mark)> {
+    ) -> Option<(Vec<BlockEntry>, PageEnd, Mark)> {
         let (Reply::Changes { entries: known, end }, mark) = self.agreed(query).await? else {
             return None;
         };

@@ -5,7 +5,7 @@ use conclave_client_core::past_tally::{AgreedPage, PastTally};
 use conclave_protocol::frames::browse_wire::Unavailable;
 use conclave_protocol::frames::past_wire::{Query, Reply};
 use conclave_protocol::membership::Member;
-use conclave_protocol::past::{Cause, Page, Selection};
+use conclave_protocol::past::{ChangeCause, Page, Selection};
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -40,7 +40,7 @@ impl Browser {
         }
         // Before cluster version 2, only the genesis lists the clients.
         for origin in page.changes.iter_mut().filter_map(|change| change.origin.as_mut()) {
-            if origin.organization.is_none() && origin.cause == Cause::Write {
+            if origin.organization.is_none() && origin.cause == ChangeCause::Write {
                 let known = self.organizations.get(&origin.signer).cloned().flatten();
                 origin.organization = known.map(|(name, _)| name);
             }

@@ -7,7 +7,7 @@ use conclave_client_core::browser_core::NoReply;
 use conclave_client_core::header_chain::HeaderChain;
 use conclave_client_core::header_claims::MarkedHeader;
 use conclave_protocol::anchors;
-use conclave_protocol::frames::browse_wire::{Entry, Unavailable};
+use conclave_protocol::frames::browse_wire::{BlockEntry, Unavailable};
 use conclave_protocol::receipt::{AnyReceipt, CertifiedReceipt, HEADERS_MAX, Receipt};
 use conclave_protocol::state_proof::{ProvenState, RowName};
 use conclave_protocol::types::RequestPosition;
@@ -115,7 +115,7 @@ impl Browser {
         let epochs = self.core.chain.links_before(header.epoch).to_vec();
         let mut receipt = None;
         let page = self.page(&header, index, 1, |_, _, entries| {
-            let Some(Entry { request, result, path, .. }) = entries.first().cloned() else {
+            let Some(BlockEntry { request, result, path, .. }) = entries.first().cloned() else {
                 return Err(NoReply::Unavailable(Unavailable::Missing(height)));
             };
             let (header, attestations) = (header.clone(), attestations.clone());

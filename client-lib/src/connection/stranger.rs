@@ -15,7 +15,7 @@ use conclave_protocol::types::{Epoch, ReplicaId};
 use conclave_protocol::wire::{self, FRAME_BYTES_MAX};
 use tokio::time::timeout;
 
-use super::{CONNECT_TIME, Inbound, Reporter, Streams, Target, open};
+use super::{CONNECT_TIME, ConnectTarget, Inbound, Reporter, Streams, open};
 use crate::socket::Sockets;
 
 /// The most replies that one attempt takes. A stranger that is slow or never ends delays the next attempt to connect to
@@ -32,13 +32,13 @@ pub(crate) struct Stranger {
 
 /// Passes the ends that the key at the target's address sends to the driver. Stops at the first failure.
 pub(super) async fn fetch_ends(
-    target: &Target,
+    target: &ConnectTarget,
     sockets: &Sockets,
     host: &mut Host,
     reporter: &Reporter,
 ) -> Option<()> {
     let Stranger { config, mut from } = target.stranger.clone()?;
-    let anybody = Target { replica: ReplicaId(Hello::NO_REPLICA), config, ..target.clone() };
+    let anybody = ConnectTarget { replica: ReplicaId(Hello::NO_REPLICA), config, ..target.clone() };
     let mut streams = open(&anybody, sockets, host).await.ok()?;
     let mut all = Vec::new();
     let mut bytes = 0;

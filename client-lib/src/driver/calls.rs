@@ -1,6 +1,6 @@
 //! Hands the calls of the library to the core, and turns their outcomes into results and errors.
 
-use conclave_client_core::client_core::{CallTime, Callers, Failure, Order, Proven};
+use conclave_client_core::client_core::{CallTime, Callers, Failure, Proven, RequestToOrder};
 use conclave_client_core::page_reader::{Freshness, Paged};
 use conclave_client_core::quorum_reader::Agreed;
 use conclave_protocol::frames::page_wire::PageQuery;
@@ -40,7 +40,7 @@ pub(crate) struct OrderCaller {
 
 /// One read, with the channel to the caller that waits for it.
 #[derive(Debug)]
-pub(crate) struct Read {
+pub(crate) struct ReadCall {
     pub(crate) consistency: Consistency,
     pub(crate) operations: Vec<u8>,
     pub(crate) called: Instant,
@@ -49,7 +49,7 @@ pub(crate) struct Read {
     pub(crate) reply: oneshot::Sender<Result<Option<State>, ClientError>>,
 }
 
-/// The caller of a [`Read`].
+/// The caller of a [`ReadCall`].
 pub(super) struct ReadCaller {
     consistency: Consistency,
     called: Instant,
@@ -69,7 +69,7 @@ pub(crate) struct PageRead {
 }
 
 impl Driver {
-    pub(super) fn order(&mut self, order: Order, caller: OrderCaller, now_ms: u64) {
+    pub(super) fn order(&mut self, order: RequestToOrder, caller: OrderCaller, now_ms: u64) {
         if self.observes {
             let text = "an observer only serves stale reads; send this request to the voters";
             let _ = caller.reply.send(Err(ClientError::Invalid(text.to_owned())));
@@ -79,8 +79,8 @@ impl Driver {
         }
     }
 
-    pub(super) fn read(&mut self, read: Read, now_ms: u64) {
-        let Read { consistency, operations, called, deadline, reply } = read;
+    pub(super) fn read(&mut self, read: ReadCall, now_ms: u64) {
+        let ReadCall { consistency, operations, called, deadline, reply } = read;
         let (caller, time) =
             (ReadCaller { consistency, called, reply }, self.call_time(called, deadline));
         self.core.read(Some(caller), operations, consistency, time, now_ms);

@@ -14,7 +14,7 @@ use crate::error::LedgerWentBack;
 
 /// The driver's knowledge of the cluster and its own counts.
 #[derive(Debug)]
-pub(crate) struct Known {
+pub(crate) struct ClusterKnowledge {
     pub(crate) chain: EpochChain,
     pub(crate) limits: Arc<Limits>,
     pub(crate) version: ClusterVersion,
@@ -30,7 +30,7 @@ pub(crate) struct Known {
     pub(crate) halted: Option<LedgerWentBack>,
 }
 
-impl Known {
+impl ClusterKnowledge {
     pub(super) fn of(core: &ClientCore<Channels>) -> Self {
         Self {
             chain: core.chain().clone(),
@@ -48,13 +48,17 @@ impl Known {
 
 impl Driver {
     /// The channel on which callers see the members and limits.
-    pub(crate) fn known(&self) -> watch::Receiver<Known> {
+    pub(crate) fn known(&self) -> watch::Receiver<ClusterKnowledge> {
         self.known.subscribe()
     }
 
     pub(super) fn share_known(&self) {
         let (distance, halted) = (self.distance(), self.halted.clone());
-        self.known.send_replace(Known { distance, halted, ..Known::of(&self.core) });
+        self.known.send_replace(ClusterKnowledge {
+            distance,
+            halted,
+            ..ClusterKnowledge::of(&self.core)
+        });
     }
 
     pub(super) fn share_signing(&self) {

@@ -16,7 +16,7 @@ mod surveys;
 mod watching;
 
 use crate::own_replicas;
-use conclave_client_core::client_core::{ClientCore, CoreConfig, Effect, Order};
+use conclave_client_core::client_core::{ClientCore, CoreConfig, Effect, RequestToOrder};
 use conclave_client_core::client_session::{ClientConfig, ClientSession};
 use conclave_config::Addresses;
 use conclave_crypto::digest::Digest;
@@ -45,8 +45,8 @@ use crate::stored_members::StoredMembers;
 use browsing::Queries;
 pub(crate) use browsing::{AnyQuery, AnyReply, Browse, NotAsked};
 use calls::Channels;
-pub(crate) use calls::{OrderCaller, PageRead, Read};
-pub(crate) use known::Known;
+pub(crate) use calls::{OrderCaller, PageRead, ReadCall};
+pub(crate) use known::ClusterKnowledge;
 use opening::SessionFiles;
 use replicas::{Rejection, Replica};
 use status::PendingStatus;
@@ -73,8 +73,8 @@ const SLEEP_MAX: Duration = Duration::from_millis(500);
 /// A caller's message to the driver.
 #[derive(Debug)]
 pub(crate) enum Command {
-    Order(Order, OrderCaller),
-    Read(Read),
+    Order(RequestToOrder, OrderCaller),
+    Read(ReadCall),
     Survey(Survey),
     Page(PageRead),
     Browse(Browse),
@@ -108,7 +108,7 @@ pub(crate) struct Driver {
     /// Whether the only replica is an observer, which the caller trusts.
     observes: bool,
     stored: StoredMembers,
-    known: watch::Sender<Known>,
+    known: watch::Sender<ClusterKnowledge>,
     files: SessionFiles,
     /// The highest block that was proven to this home.
     proven: ProvenHeight,
@@ -165,7 +165,7 @@ impl Driver {
             spread: rand::random::<u16>().into(),
         });
         let mut driver = Self {
-            known: watch::Sender::new(Known::of(&core)),
+            known: watch::Sender::new(ClusterKnowledge::of(&core)),
             core,
             start: Instant::now(),
             genesis: home.genesis,

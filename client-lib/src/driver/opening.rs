@@ -8,7 +8,7 @@ use tracing::{debug, warn};
 
 use super::{Driver, OrderCaller};
 use crate::error::ClientError;
-use crate::session_file::{SessionFile, Turn};
+use crate::session_file::{SessionFile, SessionTurn};
 
 /// The first wait between two attempts to open a session while other processes hold all session files of the home, or the
 /// turn. It grows with the time waited, so that a crowd leaves the processor to the one that has the turn.
@@ -31,7 +31,7 @@ pub(super) struct SessionFiles {
     /// Whether this process takes turns with those that wait for locks.
     pub(super) is_waiter: bool,
     /// The turn to open a session, while this process has it, and when it was taken.
-    turn: Option<(Turn, Instant)>,
+    turn: Option<(SessionTurn, Instant)>,
     /// Whether the last attempt to open a session failed because this process got no file, or no turn.
     is_waiting: bool,
     /// Whether that attempt failed because other processes held the files or the turn, and not for lack of a connection.
@@ -159,11 +159,11 @@ impl Driver {
         let base =
             if files.is_waiter { &files.base.with_extension("waiters") } else { &files.base };
         if files.turn.is_none() && is_connected && !is_late {
-            files.turn = Turn::take(base).map(|turn| (turn, Instant::now()));
+            files.turn = SessionTurn::take(base).map(|turn| (turn, Instant::now()));
         }
         files.is_contended = files.turn.is_none() && is_connected;
         let halves = self.core.waiting().map(|it| (it.called.elapsed(), timeout(it) / 2));
         let least = halves.filter_map(|(waited, half)| (waited >= half).then_some(half)).min();
-        files.turn.is_some() || least.is_some_and(|half| Turn::is_stalled(base, half))
+        files.turn.is_some() || least.is_some_and(|half| SessionTurn::is_stalled(base, half))
     }
 }

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use tracing::{debug, warn};
 
 use super::Driver;
-use crate::connection::{Down, Inbound, Link, Reporter, Stranger, Target};
+use crate::connection::{ConnectTarget, Down, Inbound, Link, Reporter, Stranger};
 use crate::error::{ClientError, unreachable_advice};
 
 /// One replica.
@@ -253,7 +253,7 @@ impl Driver {
         } else {
             None
         };
-        let target = Target {
+        let target = ConnectTarget {
             is_new,
             stranger,
             replica: member.id,

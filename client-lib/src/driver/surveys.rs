@@ -1,8 +1,8 @@
 //! Asks every voter a stale read whose result differs from replica to replica. The caller weighs the replies and keeps
 //! the time.
 
-use conclave_protocol::frames::read_wire::{self, Answer, Consistency, Question};
-use conclave_protocol::outcome::{Found, State};
+use conclave_protocol::frames::read_wire::{self, Consistency, Question, ReadAnswer};
+use conclave_protocol::outcome::{ReadOutcome, State};
 use conclave_protocol::types::ReplicaId;
 use std::collections::BTreeMap;
 use tokio::sync::mpsc;
@@ -32,8 +32,14 @@ impl Driver {
     }
 
     /// Passes on the reply to a question of [`Self::surveys`].
-    pub(super) fn on_survey_reply(&mut self, id: ReplicaId, Answer { token, found }: Answer) {
-        if let (Some(caller), Found::State(state)) = (self.surveys.remove(&(id, token)), found) {
+    pub(super) fn on_survey_reply(
+        &mut self,
+        id: ReplicaId,
+        ReadAnswer { token, found }: ReadAnswer,
+    ) {
+        if let (Some(caller), ReadOutcome::State(state)) =
+            (self.surveys.remove(&(id, token)), found)
+        {
             // A caller that is still busy with earlier replies asks again.
             let _ = caller.try_send((id, state));
         }

@@ -1,6 +1,6 @@
 //! Connects the core's watches to the driver's callers.
 
-use conclave_client_core::watch::{Action, Barrier, StreamId, Update, WatchId, WatchOptions};
+use conclave_client_core::watch::{Barrier, StreamId, Update, WatchAction, WatchId, WatchOptions};
 use conclave_protocol::frames::page_wire::Tip;
 use conclave_protocol::kv::call::Revision;
 use std::collections::BTreeMap;
@@ -111,23 +111,23 @@ impl Driver {
         watches.on_barrier(None, now_ms);
     }
 
-    pub(super) fn on_watch_action(&mut self, action: Action) {
+    pub(super) fn on_watch_action(&mut self, action: WatchAction) {
         match action {
-            Action::Send(id, request) => self.queue(id, &request.encode(), None),
-            Action::Barrier => {
+            WatchAction::Send(id, request) => self.queue(id, &request.encode(), None),
+            WatchAction::Barrier => {
                 let now_ms = self.now_ms();
                 match self.watching.readers.values().next() {
                     Some(reader) => (reader.start_barrier)(),
                     None => self.core.watches().on_barrier(None, now_ms),
                 }
             }
-            Action::Deliver { stream, update, bytes } => {
+            WatchAction::Deliver { stream, update, bytes } => {
                 if let Some(Reader { updates, added, .. }) = self.watching.readers.get(&stream) {
                     // A stream that was dropped is about to be closed.
                     let _ = updates.send(Queued { update, bytes, added: *added });
                 }
             }
-            Action::Contradicted(id) => {
+            WatchAction::Contradicted(id) => {
                 warn!(replica = id.0, "omitted, invented or altered an event");
             }
         }

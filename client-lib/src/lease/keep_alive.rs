@@ -17,7 +17,7 @@ use crate::error::ClientError;
 /// to needs a fencing token as well.
 #[derive(Debug)]
 pub struct KeepAlive {
-    held: watch::Receiver<Held>,
+    held: watch::Receiver<HeldLease>,
     task: JoinHandle<()>,
 }
 
@@ -36,7 +36,7 @@ pub enum LeaseLost {
 }
 
 #[derive(Debug)]
-struct Held {
+struct HeldLease {
     lease: Lease,
     lost: Option<LeaseLost>,
 }
@@ -84,7 +84,7 @@ impl KeepAlive {
     where
         F: Future<Output = Result<Option<Lease>, CallFailure>> + Send + 'static,
     {
-        let (sender, held) = watch::channel(Held { lease, lost: None });
+        let (sender, held) = watch::channel(HeldLease { lease, lost: None });
         Self { held, task: tokio::spawn(keep(sender, renew)) }
     }
 }
@@ -95,7 +95,7 @@ impl Drop for KeepAlive {
     }
 }
 
-impl Held {
+impl HeldLease {
     fn check(&self) -> Result<Lease, LeaseLost> {
         match &self.lost {
             Some(lost) => Err(lost.clone()),
@@ -105,7 +105,7 @@ impl Held {
     }
 }
 
-async fn keep<F>(held: watch::Sender<Held>, renew: impl Fn(LeaseId) -> F)
+async fn keep<F>(held: watch::Sender<HeldLease>, renew: impl Fn(LeaseId) -> F)
 where
     F: Future<Output = Result<Option<Lease>, CallFailure>>,
 {

@@ -3,7 +3,7 @@
 //! Every renewal has to be ordered, and stays in the ledger. In a shared call it takes 8 bytes instead of a signed
 //! request. A renewal leaves at once, unless another call left within the last 100 ms.
 
-use conclave_client_core::client_core::Order;
+use conclave_client_core::client_core::RequestToOrder;
 use conclave_config::ConfigError;
 use conclave_crypto::KeyError;
 use conclave_protocol::kv::call::{
@@ -90,7 +90,7 @@ impl Client {
         let deadline = gathered.iter().map(|waiting| waiting.deadline).fold(called, Instant::max);
         let operations = renewal(gathered).encode();
         // A renewal may run twice, so the driver can treat it like a read and repeat it in another session.
-        let order = Order { operations, writes: false, is_renewal: true };
+        let order = RequestToOrder { operations, writes: false, is_renewal: true };
         let caller = OrderCaller { writes: false, called, deadline, reply };
         self.send_urgent(Command::Order(order, caller)).await?;
         let proven = self.outcome(proven).await?;

@@ -1,15 +1,15 @@
-//! Walks an input beside the samples. It finds the plain values in secret fields, and makes the input's [`Shape`].
+//! Walks an input beside the samples. It finds the plain values in secret fields, and makes the input's [`ValueShape`].
 
 use conclave_application::Input;
 use conclave_application::declaration::{Place, are_envelope_fields};
-use conclave_protocol::json_outline::Part;
+use conclave_protocol::json_outline::JsonPart;
 use conclave_protocol::sealing::inputs::Wrapped;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 use super::declaration::Declaration;
-use super::shape::Shape;
+use super::shape::ValueShape;
 use super::splicing::{DEPTH_MAX, splice};
 use crate::text::printable_start;
 
@@ -33,7 +33,7 @@ const ENVELOPE: &str = r#"{"prefix":"text","by":"text","about":"text","sealed":"
 #[derive(Debug)]
 pub(crate) struct Inspection<'d, 'a> {
     /// `None` if the input is not JSON that a parser would read.
-    pub(super) shape: Option<Shape>,
+    pub(super) shape: Option<ValueShape>,
     /// The plain values in secret fields and in envelopes.
     pub(crate) exposed: Vec<Exposed<'d, 'a>>,
     /// The path of the first envelope that is not in a secret field.
@@ -69,7 +69,7 @@ struct Match<'d> {
     is_sure: bool,
 }
 
-struct Walk<'d, 'a, 'n> {
+struct InputWalk<'d, 'a, 'n> {
     dummies: Dummies<'n>,
     path: Vec<String>,
     found: Inspection<'d, 'a>,
@@ -113,10 +113,11 @@ impl<'d, 'a> Inspection<'d, 'a> {
     ) -> Self {
         let found =
             Self { shape: None, exposed: Vec::new(), undeclared: None, nearest_secret: None };
-        let mut walk = Walk { dummies, path: Vec::new(), found };
+        let mut walk = InputWalk { dummies, path: Vec::new(), found };
         let root = declaration.root(input).map(|place| Match { place, is_sure: true });
-        let shape =
-            serde_json::from_str(json).ok().and_then(|value| walk.visit(&Part::of(value), root));
+        let shape = serde_json::from_str(json)
+            .ok()
+            .and_then(|value| walk.visit(&JsonPart::of(value), root));
         Self { shape, ..walk.found }
     }
 
@@ -137,15 +138,15 @@ impl<'d> Match<'d> {
     }
 }
 
-impl<'d, 'a> Walk<'d, 'a, '_> {
-    fn visit(&mut self, value: &Part<'a>, at: Option<Match<'d>>) -> Option<Shape> {
+impl<'d, 'a> InputWalk<'d, 'a, '_> {
+    fn visit(&mut self, value: &JsonPart<'a>, at: Option<Match<'d>>) -> Option<ValueShape> {
         let (first, place) = (value.text().as_bytes()[0], at.map(|it| it.place));
         let is_secret = place.is_some_and(Place::is_secret);
         if first == b'n' {
-            return Some(Shape::leaf("null"));
+            return Some(ValueShape::leaf("null"));
         }
         if is_secret && is_envelope(value.text()) {
-            return Some(Shape::leaf(ENVELOPE));
+            return Some(ValueShape::leaf(ENVELOPE));
         }
         let secret = place.and_then(Place::secret);
         self.found.nearest_secret = secret.or(self.found.nearest_secret);
@@ -154,11 +155,11 @@ impl<'d, 'a> Walk<'d, 'a, '_> {
             _ if self.path.len() == DEPTH_MAX => None,
             b'{' => self.visit_object(value, at),
             b'[' => self.visit_array(value, at),
-            _ => self.dummies.of_scalar(value.text(), place).map(Shape::Leaf),
+            _ => self.dummies.of_scalar(value.text(), place).map(ValueShape::Leaf),
         }
     }
 
-    fn visit_array(&mut self, value: &Part<'a>, at: Option<Match<'d>>) -> Option<Shape> {
+    fn visit_array(&mut self, value: &JsonPart<'a>, at: Option<Match<'d>>) -> Option<ValueShape> {
         let sampled_items = at.map_or(0, |it| it.place.item_count());
         // serde reads a struct from an array too.
         let below = |index: usize| match at?.place.objects() {
@@ -174,15 +175,15 @@ impl<'d, 'a> Walk<'d, 'a, '_> {
             items.sort();
             items.dedup();
         }
-        Some(Shape::Array(items))
+        Some(ValueShape::Array(items))
     }
 
-    fn visit_object(&mut self, value: &Part<'a>, at: Option<Match<'d>>) -> Option<Shape> {
+    fn visit_object(&mut self, value: &JsonPart<'a>, at: Option<Match<'d>>) -> Option<ValueShape> {
         let fields = value.fields()?;
         if are_envelope_fields(fields.iter().map(|(name, _)| name.as_str())) {
             self.found.undeclared.get_or_insert_with(|| shown_path(&self.path));
             return Some(if is_envelope(value.text()) {
-                Shape::leaf(ENVELOPE)
+                ValueShape::leaf(ENVELOPE)
             } else {
                 self.expose(value, None)
             });
@@ -206,26 +207,26 @@ impl<'d, 'a> Walk<'d, 'a, '_> {
         named.extend(
             (2..).zip(entries).map(|(number, (is_number, it))| (key(number, is_number), it)),
         );
-        Some(Shape::Object(named))
+        Some(ValueShape::Object(named))
     }
 
     fn visit_below(
         &mut self,
         step: String,
-        value: &Part<'a>,
+        value: &JsonPart<'a>,
         at: Option<Match<'d>>,
-    ) -> Option<Shape> {
+    ) -> Option<ValueShape> {
         self.path.push(step);
         let shape = self.visit(value, at);
         self.path.pop();
         shape
     }
 
-    fn expose(&mut self, value: &Part<'a>, secret: Option<&'d str>) -> Shape {
+    fn expose(&mut self, value: &JsonPart<'a>, secret: Option<&'d str>) -> ValueShape {
         let path =
             if self.found.exposed.is_empty() { shown_path(&self.path) } else { String::new() };
         self.found.exposed.push(Exposed { value: value.raw(), path, secret });
-        Shape::leaf(ENVELOPE)
+        ValueShape::leaf(ENVELOPE)
     }
 }
 

@@ -18,7 +18,7 @@ pub use declaration::Declaration;
 pub(crate) use inspection::{Exposed, Inspection, is_plain};
 pub(crate) use policy::InputPolicy;
 pub use policy::{Demand, check_unopened};
-pub(crate) use sample_memory::{Passed, SampleMemory, Samples};
+pub(crate) use sample_memory::{PassedInput, SampleMemory, Samples};
 pub(crate) use splicing::splice;
 pub(crate) use wrap::fields_named;
 pub use wrap::{Wrap, has_field, wrap_name};

@@ -29,7 +29,7 @@ pub(crate) struct Samples {
 
 /// What a client remembers of an input that has passed its trial.
 #[derive(Debug)]
-pub(crate) struct Passed {
+pub(crate) struct PassedInput {
     pub(super) shape: Digest,
     pub(super) names: BTreeSet<String>,
 }
@@ -95,7 +95,7 @@ impl Samples {
     }
 
     /// The file of these samples, with the shape and the names of an input that has passed.
-    pub(super) fn file_with(&self, Passed { shape, names }: Passed) -> SamplesFile {
+    pub(super) fn file_with(&self, PassedInput { shape, names }: PassedInput) -> SamplesFile {
         let mut file = self.file.clone();
         if file.shapes.len().max(file.names.len()) >= LEARNED_MAX {
             (file.shapes, file.names) = Default::default();
@@ -135,7 +135,7 @@ impl SampleMemory {
     }
 
     /// Remembers that an input has passed the parser of this version.
-    pub(crate) fn learn(&self, application: &str, version: u32, passed: Passed) {
+    pub(crate) fn learn(&self, application: &str, version: u32, passed: PassedInput) {
         if let Some(known) = self.get(application).filter(|it| it.file.version == version) {
             self.remember(application, known.file_with(passed));
         }

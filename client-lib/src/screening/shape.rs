@@ -6,14 +6,14 @@ use serde_json::json;
 
 /// A value of the copy.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Shape {
+pub(super) enum ValueShape {
     /// The JSON of a dummy, of null, or of a name that the application itself has.
     Leaf(String),
-    Array(Vec<Shape>),
-    Object(Vec<(String, Shape)>),
+    Array(Vec<ValueShape>),
+    Object(Vec<(String, ValueShape)>),
 }
 
-impl Shape {
+impl ValueShape {
     pub(super) fn leaf(json: &str) -> Self {
         Self::Leaf(json.to_owned())
     }

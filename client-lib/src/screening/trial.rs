@@ -6,8 +6,8 @@ use futures_util::future::try_join_all;
 use std::collections::BTreeSet;
 
 use super::inspection::{Dummies, Inspection, shown_path};
-use super::sample_memory::{Passed, Samples};
-use super::shape::Shape;
+use super::sample_memory::{PassedInput, Samples};
+use super::shape::ValueShape;
 use crate::error::ClientError;
 
 /// Each copy but the last two teaches the client the names of one further enum.
@@ -60,7 +60,7 @@ pub(crate) async fn run(
     samples: &Samples,
     (input, json): (Input, &str),
     parser: &impl Parser,
-) -> Result<Result<Passed, TrialFault>, ClientError> {
+) -> Result<Result<PassedInput, TrialFault>, ClientError> {
     let shape = |names: &BTreeSet<String>, are_formatted| {
         Inspection::with(&samples.declaration, input, json, Dummies { names, are_formatted }).shape
     };
@@ -70,7 +70,8 @@ pub(crate) async fn run(
         let Some(tried) = copy else { break };
         let Some(words) = parser.objection(tried.json()).await? else {
             let trial = Trial { copy: &tried, root: samples.declaration.root(input), parser };
-            let passed = shape(&names, false).map(|it| Passed { shape: it.digest(input), names });
+            let passed =
+                shape(&names, false).map(|it| PassedInput { shape: it.digest(input), names });
             return Ok(trial.fault().await?.map_or(passed.ok_or(TrialFault::Untried), Err));
         };
         names.extend(listed_names(&words));
@@ -102,7 +103,7 @@ fn may_be_about_text(words: &str) -> bool {
 
 /// The questions about a copy to which the parser has not objected.
 struct Trial<'a, P> {
-    copy: &'a Shape,
+    copy: &'a ValueShape,
     root: Option<&'a Place>,
     parser: &'a P,
 }
@@ -126,22 +127,22 @@ impl<P: Parser> Trial<'_, P> {
     async fn ignored_field(
         &self,
         path: &[&str],
-        object: &Shape,
+        object: &ValueShape,
     ) -> Result<Option<String>, ClientError> {
-        let Shape::Object(fields) = object else { return Ok(None) };
+        let ValueShape::Object(fields) = object else { return Ok(None) };
         let unreadable =
-            |name: &str, times| vec![(name.to_owned(), Shape::leaf(UNREADABLE)); times];
+            |name: &str, times| vec![(name.to_owned(), ValueShape::leaf(UNREADABLE)); times];
         let with = |name: &str, times| {
             let others = fields.iter().filter(|(other, _)| other != name).cloned();
-            Shape::Object(others.chain(unreadable(name, times)).collect())
+            ValueShape::Object(others.chain(unreadable(name, times)).collect())
         };
         if fields.is_empty() || !self.accepts(object, with(UNKNOWN, 1)).await? {
             return Ok(None);
         }
         // A field or a map that takes any JSON reads all of it. A struct would refuse its own field twice.
         let map_key = self.place_of(path).and_then(Place::map_key);
-        let anything =
-            map_key.map_or(Shape::leaf(UNREADABLE), |it| Shape::Object(unreadable(it, 2)));
+        let anything = map_key
+            .map_or(ValueShape::leaf(UNREADABLE), |it| ValueShape::Object(unreadable(it, 2)));
         if self.accepts(object, anything).await? {
             return Ok(None);
         }
@@ -161,7 +162,7 @@ impl<P: Parser> Trial<'_, P> {
         Ok(None)
     }
 
-    async fn accepts(&self, part: &Shape, new: Shape) -> Result<bool, ClientError> {
+    async fn accepts(&self, part: &ValueShape, new: ValueShape) -> Result<bool, ClientError> {
         Ok(self.parser.objection(self.copy.json_with(part, &new)).await?.is_none())
     }
 

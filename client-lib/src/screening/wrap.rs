@@ -1,6 +1,6 @@
 //! The fields that a caller names for encryption, and where they lie in an input.
 
-use conclave_protocol::json_outline::Part;
+use conclave_protocol::json_outline::JsonPart;
 use serde_json::value::RawValue;
 
 use super::inspection::is_envelope;
@@ -78,12 +78,12 @@ pub(crate) fn fields_named<'a>(input: &'a RawValue, name: &str) -> Vec<&'a RawVa
                 end.iter().zip(&wanted).all(|(step, it)| step == it || *it == "*")
             })
     };
-    search(&Part::of(input), &mut Vec::new(), &is_wanted, &mut found);
+    search(&JsonPart::of(input), &mut Vec::new(), &is_wanted, &mut found);
     found
 }
 
 fn search<'a>(
-    value: &Part<'a>,
+    value: &JsonPart<'a>,
     path: &mut Vec<String>,
     is_wanted: &dyn Fn(&[String]) -> bool,
     found: &mut Vec<&'a RawValue>,

@@ -10,7 +10,7 @@ use conclave_protocol::governance::extended::{Denial, Operation, Reply};
 use conclave_protocol::governance::seals::{Generation, Seals};
 use conclave_protocol::governance::takeover::TAKEOVERS_SEARCHED;
 use conclave_protocol::outcome::{Outcome, Refusal};
-use conclave_protocol::sealing::{Cause, Keyring};
+use conclave_protocol::sealing::{Keyring, SealCause};
 use conclave_protocol::tagged;
 use conclave_protocol::types::Sequence;
 use std::sync::Arc;
@@ -115,7 +115,7 @@ impl Client {
                     continue;
                 }
                 if has_list {
-                    return Err(Cause::Unproven.under(prefix).into());
+                    return Err(SealCause::Unproven.under(prefix).into());
                 }
             }
             drop(turn);

@@ -9,7 +9,7 @@ use conclave_protocol::governance::extended::{Denial, Operation, Reply};
 use conclave_protocol::governance::seals::{Generation, Recipient, Seal};
 use conclave_protocol::governance::{self, Overview};
 use conclave_protocol::kv::call::Revision;
-use conclave_protocol::sealing::{Cause, Draft, Keyring};
+use conclave_protocol::sealing::{Draft, Keyring, SealCause};
 use conclave_protocol::version::ClusterVersion;
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -187,7 +187,7 @@ impl Client {
             return Err(needs_version("a takeover", ClusterVersion::FIFTH).into());
         }
         let last = self.generation(prefix.as_bytes()).await?;
-        let last = last.ok_or_else(|| ClientError::from(Cause::Unproven.under(prefix)))?;
+        let last = last.ok_or_else(|| ClientError::from(SealCause::Unproven.under(prefix)))?;
         last.check_takeover(organization, governance, &configuration.members)
             .map_err(GovernError::SealDenied)?;
         let mut draft = Draft::taking_over(self.cluster(), &last, organization);

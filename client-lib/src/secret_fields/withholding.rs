@@ -13,7 +13,7 @@ use crate::client::Client;
 use crate::error::ClientError;
 use crate::screening::trial::{self, Parser, TrialFault};
 use crate::screening::{
-    Demand, Exposed, InputPolicy, Inspection, Passed, Samples, check_unopened, wrap_name,
+    Demand, Exposed, InputPolicy, Inspection, PassedInput, Samples, check_unopened, wrap_name,
 };
 use crate::text::printable_start;
 
@@ -193,7 +193,7 @@ impl InputPolicy {
         samples: &Samples,
         (input, json): (Input, &str),
         parser: &impl Parser,
-    ) -> Result<Result<Passed, String>, ClientError> {
+    ) -> Result<Result<PassedInput, String>, ClientError> {
         let inspection = Inspection::of(&samples.declaration, input, json);
         Ok(match inspection.exposed.first() {
             Some(exposed) => Err(self.exposure(exposed)),

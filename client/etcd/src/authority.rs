@@ -43,7 +43,7 @@ pub(crate) struct Lenient<C> {
 
 /// Turns the bytes of the client into those for the server.
 struct Filter {
-    stage: Stage,
+    stage: RewriteStage,
     /// The bytes of a frame that is not complete.
     input: BytesMut,
     output: BytesMut,
@@ -56,7 +56,7 @@ struct Filter {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum RewriteStage {
     Preface,
     FirstRequest,
     Rewriting,
@@ -74,21 +74,21 @@ impl Filter {
         let mut decoder = Decoder::new();
         decoder.set_max_allowed_table_size(TABLE_BYTES);
         let (input, output, frames, block) = Default::default();
-        Self { stage: Stage::Preface, input, output, frames, block, decoder, huffman: None }
+        Self { stage: RewriteStage::Preface, input, output, frames, block, decoder, huffman: None }
     }
 
     /// Takes the next bytes; `None` if they break the protocol.
     fn take(&mut self, bytes: &[u8]) -> Option<()> {
         self.input.extend_from_slice(bytes);
-        if self.stage == Stage::Preface {
+        if self.stage == RewriteStage::Preface {
             if self.input.starts_with(PREFACE) {
                 self.output.extend(self.input.split_to(PREFACE.len()));
-                self.stage = Stage::FirstRequest;
+                self.stage = RewriteStage::FirstRequest;
             } else if !PREFACE.starts_with(&self.input) {
-                self.stage = Stage::Passing;
+                self.stage = RewriteStage::Passing;
             }
         }
-        while let (Stage::FirstRequest | Stage::Rewriting, &[a, b, c, ..]) =
+        while let (RewriteStage::FirstRequest | RewriteStage::Rewriting, &[a, b, c, ..]) =
             (self.stage, &self.input[..])
         {
             let length = u32::from_be_bytes([0, a, b, c]) as usize;
@@ -99,7 +99,7 @@ impl Filter {
             let frame = self.input.split_to(FRAME_HEADER_BYTES + length);
             self.take_frame(&frame)?;
         }
-        if self.stage == Stage::Passing {
+        if self.stage == RewriteStage::Passing {
             self.output.unsplit(std::mem::take(&mut self.input));
         }
         Some(())
@@ -140,12 +140,12 @@ impl Filter {
             }
         });
         (decoded.is_ok() && kept.len() <= BLOCK_BYTES_MAX).then_some(())?;
-        if self.stage == Stage::FirstRequest && !has_dropped {
-            (self.stage, self.huffman) = (Stage::Passing, None);
+        if self.stage == RewriteStage::FirstRequest && !has_dropped {
+            (self.stage, self.huffman) = (RewriteStage::Passing, None);
             self.output.extend_from_slice(&frames);
             return Some(());
         }
-        self.stage = Stage::Rewriting;
+        self.stage = RewriteStage::Rewriting;
         let (mut kind, mut flags, stream) = (HEADERS, frames[4] & END_STREAM, &frames[5..9]);
         let mut rest = kept.as_slice();
         while flags & END_HEADERS == 0 {
@@ -167,7 +167,7 @@ impl<C: AsyncRead + Unpin> AsyncRead for Lenient<C> {
     ) -> Poll<io::Result<()>> {
         let Self { connection, filter } = &mut *self;
         while filter.output.is_empty() {
-            if filter.stage == Stage::Passing {
+            if filter.stage == RewriteStage::Passing {
                 return Pin::new(connection).poll_read(context, buffer);
             }
             // A few bytes can name long headers, so a read is small.

@@ -8,7 +8,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::caller::{Caller, CallerId};
 use crate::log::is_news;
-use crate::tls::{Admitted, Tls};
+use crate::tls::{Tls, TlsClient};
 
 pub(crate) enum Listener {
     Tcp(TcpListener, Option<Tls>),
@@ -35,7 +35,7 @@ impl Need {
 }
 
 /// A connection before its handshake.
-pub(crate) enum Accepted {
+pub(crate) enum AcceptedConnection {
     Loopback(TcpStream, Caller),
     Tls(TcpStream, SocketAddr, Tls),
     Unix(unix_socket::Stream),
@@ -49,13 +49,14 @@ impl Listener {
         }
     }
 
-    pub(crate) async fn accept(&self) -> Accepted {
+    pub(crate) async fn accept(&self) -> AcceptedConnection {
         loop {
             let accepted = match self {
-                Self::Tcp(port, tls) => {
-                    port.accept().await.map(|(it, from)| Accepted::tcp(it, from, tls.clone()))
-                }
-                Self::Unix(socket) => socket.accept().await.map(Accepted::Unix),
+                Self::Tcp(port, tls) => port
+                    .accept()
+                    .await
+                    .map(|(it, from)| AcceptedConnection::tcp(it, from, tls.clone())),
+                Self::Unix(socket) => socket.accept().await.map(AcceptedConnection::Unix),
             };
             match accepted {
                 Ok(accepted) => return accepted,
@@ -70,14 +71,14 @@ impl Listener {
 }
 
 /// A connection whose caller is known.
-pub(crate) struct Opened {
+pub(crate) struct IdentifiedConnection {
     pub connection: Box<dyn Io>,
     pub caller: Caller,
     /// Its certificates, if it has TLS.
-    pub admitted: Option<Admitted>,
+    pub admitted: Option<TlsClient>,
 }
 
-impl Accepted {
+impl AcceptedConnection {
     fn tcp(socket: TcpStream, from: SocketAddr, tls: Option<Tls>) -> Self {
         if let Some(tls) = tls {
             return Self::Tls(socket, from, tls);
@@ -96,7 +97,7 @@ impl Accepted {
     }
 
     /// Finds out who calls; `None` if the connection has failed.
-    pub(crate) async fn open(self) -> Option<Opened> {
+    pub(crate) async fn open(self) -> Option<IdentifiedConnection> {
         let (connection, caller, admitted): (Box<dyn Io>, _, _) = match self {
             Self::Loopback(socket, caller) => {
                 tune(&socket).ok()?;
@@ -114,6 +115,6 @@ impl Accepted {
                 (Box::new(socket), Caller::Process { uid, pid }, None)
             }
         };
-        Some(Opened { connection, caller, admitted })
+        Some(IdentifiedConnection { connection, caller, admitted })
     }
 }

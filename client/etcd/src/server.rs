@@ -19,7 +19,7 @@ use crate::authority::Lenient;
 use crate::caller::{Caller, CallerId};
 use crate::cluster::Cluster;
 use crate::gateway::{Gateway, Identity, Options};
-use crate::listener::{Accepted, Listener, Opened};
+use crate::listener::{AcceptedConnection, IdentifiedConnection, Listener};
 use crate::log::is_news;
 use crate::probes;
 use crate::routes::{respond, respond_to_probe};
@@ -169,13 +169,17 @@ async fn accept_clients(gateway: &Arc<Gateway>, listener: &Listener) -> Infallib
     }
 }
 
-async fn serve_client(gateway: Arc<Gateway>, accepted: Accepted, mut counted: Connection) {
+async fn serve_client(
+    gateway: Arc<Gateway>,
+    accepted: AcceptedConnection,
+    mut counted: Connection,
+) {
     let opened = tokio::select! {
         opened = accepted.open() => opened,
         () = counted.displaced() => None,
         () = gateway.stopping() => None,
     };
-    let Some(Opened { connection, caller, admitted }) = opened else { return };
+    let Some(IdentifiedConnection { connection, caller, admitted }) = opened else { return };
     let Some(admitted) = admitted else {
         return serve_connection(gateway, counted, connection, Arc::new(caller)).await;
     };

@@ -149,13 +149,13 @@ impl Tls {
         &self,
         socket: TcpStream,
         from: SocketAddr,
-    ) -> Option<(TlsStream<TcpStream>, Admitted)> {
+    ) -> Option<(TlsStream<TcpStream>, TlsClient)> {
         let handshake = self.0.borrow().acceptor.accept(socket);
         match tokio::time::timeout(HANDSHAKE_TIME, handshake).await.ok()? {
             Ok(connection) => {
                 let chain = connection.get_ref().1.peer_certificates()?.to_vec();
                 let names = names(chain.first()?);
-                let mut admitted = Admitted { names, from, chain, loaded: self.0.subscribe() };
+                let mut admitted = TlsClient { names, from, chain, loaded: self.0.subscribe() };
                 admitted.is_trusted().then_some((connection, admitted))
             }
             Err(error) => {
@@ -180,14 +180,14 @@ impl Loaded {
 }
 
 /// The client of a connection whose handshake has succeeded.
-pub(crate) struct Admitted {
+pub(crate) struct TlsClient {
     pub names: Vec<String>,
     from: SocketAddr,
     chain: Vec<CertificateDer<'static>>,
     loaded: watch::Receiver<Loaded>,
 }
 
-impl Admitted {
+impl TlsClient {
     /// Ends when the gateway no longer trusts this client.
     pub(crate) async fn distrusted(mut self) {
         loop {

@@ -13,7 +13,7 @@ use super::record::{ParsedRecord, Record};
 /// One of etcd's entries. etcd leaves out a value that is empty and a lease that is 0.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Entry<'a> {
+pub(super) struct EtcdEntry<'a> {
     #[serde(borrow)]
     key: &'a RawValue,
     create_revision: &'a RawValue,
@@ -23,7 +23,7 @@ pub(super) struct Entry<'a> {
     lease: Option<&'a RawValue>,
 }
 
-impl Entry<'_> {
+impl EtcdEntry<'_> {
     /// Whether the fields are in the order in which etcd prints them.
     pub(super) fn has_etcds_order(&self) -> bool {
         let fields = [self.key, self.create_revision, self.mod_revision, self.version];

@@ -30,7 +30,7 @@ const TAIL_BYTES_MAX: usize = 64 << 10;
 
 /// The arrangement of the records in a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Form {
+enum JsonLayout {
     /// Each on a line of its own.
     Lines,
     /// Each over several lines, as `jq .` prints them.
@@ -47,7 +47,7 @@ enum Form {
 /// A JSON file, one record at a time.
 pub(super) struct JsonRecords {
     reader: BufReader<Box<dyn Read>>,
-    form: Form,
+    form: JsonLayout,
     line: u64,
     /// Whether the last line ended in a carriage return: a line feed that follows is part of the same line end.
     returned: bool,
@@ -71,10 +71,10 @@ impl JsonRecords {
         let start = text.start();
         let blank = start.iter().take_while(|byte| byte.is_ascii_whitespace()).count();
         let (used, form) = match (start.get(blank), entries_start(&start[blank..])) {
-            (Some(b'['), _) => (blank + 1, Form::Array),
+            (Some(b'['), _) => (blank + 1, JsonLayout::Array),
             (_, Some((bytes, form))) if key_field.is_none() => (blank + bytes, form),
-            _ if opens_only => (blank, Form::Objects),
-            _ => (0, Form::Lines),
+            _ if opens_only => (blank, JsonLayout::Objects),
+            _ => (0, JsonLayout::Lines),
         };
         let line = 1 + start[..used].iter().filter(|byte| **byte == b'\n').count() as u64;
         text.skip(used);
@@ -96,9 +96,11 @@ impl JsonRecords {
     pub(super) fn next(&mut self) -> Result<Option<ParsedRecord>, RecordError> {
         let (line, bytes) = loop {
             let read = match self.form {
-                Form::Lines => self.read_line()?,
-                Form::Objects | Form::Array | Form::Entries | Form::Kvs => self.read_object()?,
-                Form::Ended => None,
+                JsonLayout::Lines => self.read_line()?,
+                JsonLayout::Objects | JsonLayout::Array | JsonLayout::Entries | JsonLayout::Kvs => {
+                    self.read_object()?
+                }
+                JsonLayout::Ended => None,
             };
             let Some((line, bytes)) = read else { return Ok(None) };
             if self.key_field.is_some() || !etcd::is_empty_range(&bytes) {
@@ -146,7 +148,7 @@ impl JsonRecords {
 
     /// The next object of an array, or of a file of objects, with the line it starts on.
     fn read_object(&mut self) -> Result<Option<(u64, Vec<u8>)>, RecordError> {
-        let listed = self.form != Form::Objects;
+        let listed = self.form != JsonLayout::Objects;
         self.skip_space(if listed { b"," } else { b"" })?;
         let line = self.line;
         match self.reader.fill_buf()?.first() {
@@ -208,11 +210,11 @@ impl JsonRecords {
             self.reader.consume(used);
         }
         let whole = match self.form {
-            Form::Entries => {
+            JsonLayout::Entries => {
                 let object = [&b"{\"entries\":[]"[..], &tail].concat();
                 serde_json::from_slice::<IgnoredAny>(&object).is_ok()
             }
-            Form::Kvs => {
+            JsonLayout::Kvs => {
                 let rest = serde_json::from_slice::<serde_json::Value>(
                     &[&b"{\"kvs\":[]"[..], &tail].concat(),
                 );
@@ -222,9 +224,11 @@ impl JsonRecords {
                 }
                 rest.is_ok()
             }
-            Form::Array | Form::Objects | Form::Lines | Form::Ended => tail.trim_ascii().is_empty(),
+            JsonLayout::Array | JsonLayout::Objects | JsonLayout::Lines | JsonLayout::Ended => {
+                tail.trim_ascii().is_empty()
+            }
         };
-        self.form = Form::Ended;
+        self.form = JsonLayout::Ended;
         if whole {
             return Ok(());
         }
@@ -260,7 +264,7 @@ fn on_line(line: u64, error: std::io::Error) -> RecordError {
 
 /// The position of the first entry in the output of `get --prefix -w json`: `{"count":2,"entries":[`, or without the
 /// count. etcd prints `{"header":{…},"kvs":[`.
-fn entries_start(text: &[u8]) -> Option<(usize, Form)> {
+fn entries_start(text: &[u8]) -> Option<(usize, JsonLayout)> {
     let mut rest = text.strip_prefix(b"{")?;
     loop {
         rest = rest.trim_ascii_start().strip_prefix(b"\"")?;
@@ -269,7 +273,7 @@ fn entries_start(text: &[u8]) -> Option<(usize, Form)> {
         rest = after[1..].trim_ascii_start().strip_prefix(b":")?.trim_ascii_start();
         let skipped = match name {
             b"entries" | b"kvs" => {
-                let form = if name == b"kvs" { Form::Kvs } else { Form::Entries };
+                let form = if name == b"kvs" { JsonLayout::Kvs } else { JsonLayout::Entries };
                 return Some((text.len() - rest.strip_prefix(b"[")?.len(), form));
             }
             b"header" => rest.iter().position(|byte| *byte == b'}')? + 1,
@@ -356,19 +360,22 @@ fn whole_object(line: u64, text: &str, field: &str) -> Result<ParsedRecord, Stri
 }
 
 /// An entry of etcd, or else a record whose key and value are text.
-fn key_and_value(line: u64, text: &str, form: Form) -> Result<ParsedRecord, String> {
+fn key_and_value(line: u64, text: &str, form: JsonLayout) -> Result<ParsedRecord, String> {
     let entry = text
         .contains("\"mod_revision\"")
-        .then(|| serde_json::from_str::<etcd::Entry<'_>>(text).ok())
+        .then(|| serde_json::from_str::<etcd::EtcdEntry<'_>>(text).ok())
         .flatten();
-    let is_etcds = form == Form::Kvs || entry.as_ref().is_some_and(etcd::Entry::has_etcds_order);
+    let is_etcds =
+        form == JsonLayout::Kvs || entry.as_ref().is_some_and(etcd::EtcdEntry::has_etcds_order);
     match entry.and_then(|entry| entry.decode(line)) {
         Some(decoded) if is_etcds => Ok(decoded),
-        None if form == Form::Kvs => Err(format!(
+        None if form == JsonLayout::Kvs => Err(format!(
             "expected an entry of etcd with its key and value in base64, found {}",
             shown(text.trim(), 60)
         )),
-        Some(decoded) if form != Form::Entries && str::from_utf8(&decoded.record.key).is_ok() => {
+        Some(decoded)
+            if form != JsonLayout::Entries && str::from_utf8(&decoded.record.key).is_ok() =>
+        {
             Ok(ParsedRecord { is_ambiguous: true, ..found(line, text)? })
         }
         Some(_) | None => found(line, text),

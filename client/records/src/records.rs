@@ -8,7 +8,7 @@ use std::io::Read;
 
 use super::json::JsonRecords;
 use super::record::{ParsedRecord, Record, RecordError};
-use super::rows::Rows;
+use super::rows::CsvRows;
 use super::sample::Sample;
 use super::syntax::Syntax;
 use conclave_config::text::Utf8Text;
@@ -84,10 +84,12 @@ pub fn open(input: impl Read + 'static, options: &Options) -> Result<Records, Re
         None => layout(text.look(1)?),
     };
     let source = match layout {
-        Layout::Csv => {
-            Source::Csv(Box::new(Rows::open(text, options.key.as_deref(), &options.syntax)?))
-        }
-        Layout::Jsonl => Source::Json(JsonRecords::new(text, options.key.clone())?),
+        Layout::Csv => RecordSource::Csv(Box::new(CsvRows::open(
+            text,
+            options.key.as_deref(),
+            &options.syntax,
+        )?)),
+        Layout::Jsonl => RecordSource::Json(JsonRecords::new(text, options.key.clone())?),
     };
     let is_whole = layout == Layout::Csv || options.key.is_some();
     let usual = if is_whole { Repeats::Refuse } else { Repeats::Overwrite };
@@ -141,13 +143,13 @@ pub enum KeySource {
 
 /// The records of one file in order; ends after the first error.
 pub struct Records {
-    source: Source,
+    source: RecordSource,
     keys: Keys,
     failed: bool,
 }
 
-enum Source {
-    Csv(Box<Rows>),
+enum RecordSource {
+    Csv(Box<CsvRows>),
     Json(JsonRecords),
 }
 
@@ -155,8 +157,8 @@ impl Records {
     /// Where the keys come from; `None` for JSON records of the form `{"key":…,"value":…}`.
     pub fn key_source(&self) -> Option<KeySource> {
         match &self.source {
-            Source::Csv(rows) => Some(KeySource::Column(rows.key_column().to_owned())),
-            Source::Json(records) => {
+            RecordSource::Csv(rows) => Some(KeySource::Column(rows.key_column().to_owned())),
+            RecordSource::Json(records) => {
                 records.key_field().map(|field| KeySource::Field(field.to_owned()))
             }
         }
@@ -171,8 +173,8 @@ impl Iterator for Records {
             return None;
         }
         let read = match &mut self.source {
-            Source::Csv(rows) => rows.next(),
-            Source::Json(records) => records.next(),
+            RecordSource::Csv(rows) => rows.next(),
+            RecordSource::Json(records) => records.next(),
         };
         let found = read.transpose()?.and_then(|mut found| {
             if found.record.key.is_empty() {

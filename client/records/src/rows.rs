@@ -33,7 +33,7 @@ const SUMS: [&str; 10] = [
 ];
 
 /// The rows of a CSV file after its header.
-pub(super) struct Rows {
+pub(super) struct CsvRows {
     reader: csv::Reader<StrictQuotes>,
     lines: RowLines,
     separator: u8,
@@ -45,7 +45,7 @@ pub(super) struct Rows {
     first: bool,
 }
 
-impl Rows {
+impl CsvRows {
     /// Reads the header. `key` is the name of the column with the key.
     pub(super) fn open(
         mut text: Sample,

@@ -7,7 +7,7 @@ use conclave_client_lib::text::{printable, shown};
 use conclave_client_lib::{ApplicationError, Client, Replied};
 use conclave_config::ExitCode;
 use conclave_etcd::position_text;
-use conclave_protocol::applications::{Failure as Reason, Kind};
+use conclave_protocol::applications::{Failure as Reason, RequestKind};
 use conclave_protocol::version::ClusterVersion;
 use serde_json::Map;
 
@@ -127,14 +127,14 @@ impl Call {
         // HTTP drops the spaces around a header, and a key has to mean the same there.
         let key = self.idempotency_key.as_deref().map(str::trim_ascii);
         key.map(check_idempotency_key).transpose()?;
-        self.invoke.run(Kind::Call, key, common).await
+        self.invoke.run(RequestKind::Call, key, common).await
     }
 }
 
 impl Invoke {
     pub(super) async fn run(
         self,
-        kind: Kind,
+        kind: RequestKind,
         key: Option<&str>,
         common: &Common,
     ) -> Result<ExitCode, Failure> {
@@ -146,21 +146,23 @@ impl Invoke {
             return dry_run::run(&client, &self.name, kind, &json, common).await;
         }
         let mut receipt = self.receipt.open(client.genesis()).await?;
-        if kind == Kind::Call {
+        if kind == RequestKind::Call {
             common.writes();
         }
         let sent = async {
             match (kind, key) {
-                (Kind::Call, Some(key)) => client.call_json_once(&self.name, key, &json).await,
-                (Kind::Call, None) => client.call_json(&self.name, &json).await,
-                (Kind::Query, _) => client.query_json(&self.name, &json).await,
+                (RequestKind::Call, Some(key)) => {
+                    client.call_json_once(&self.name, key, &json).await
+                }
+                (RequestKind::Call, None) => client.call_json(&self.name, &json).await,
+                (RequestKind::Query, _) => client.query_json(&self.name, &json).await,
             }
         };
         let (result, printed) = (receipt.beside(&client, sent).await, !receipt.takes_stdout());
         let replied = closing(&client, async {
             let refused = match result {
                 Ok(replied) => {
-                    if kind == Kind::Call {
+                    if kind == RequestKind::Call {
                         common.written(replied.height.0);
                     }
                     return write_receipt(receipt, &client, &replied).await.map(|()| replied);

@@ -20,7 +20,7 @@ pub(super) struct List {
     name: Option<String>,
 }
 
-struct Listed {
+struct ListedApp {
     name: String,
     deployment: Deployment,
     runs: Vec<DeployRun>,
@@ -39,10 +39,11 @@ impl List {
             return Err(Failure::new(ExitCode::Refused, message));
         }
         if is_json {
-            return print_json(&listed.iter().map(Listed::json).collect()).map(|()| ExitCode::Ok);
+            return print_json(&listed.iter().map(ListedApp::json).collect())
+                .map(|()| ExitCode::Ok);
         }
         let mut table = Table::new(&["application", "version", "prefix", "state", "digest"]);
-        for Listed { name, deployment, runs, .. } in &listed {
+        for ListedApp { name, deployment, runs, .. } in &listed {
             let digest = runs.iter().rfind(|run| run.succeeded).and_then(|run| run.digest);
             table.row([
                 name.clone(),
@@ -60,20 +61,20 @@ impl List {
         Ok(ExitCode::Ok)
     }
 
-    async fn read(&self, client: &Client, with_forms: bool) -> Result<Vec<Listed>, Failure> {
+    async fn read(&self, client: &Client, with_forms: bool) -> Result<Vec<ListedApp>, Failure> {
         let mut listed = Vec::new();
         for (name, deployment) in ask::applications(client).await?.0 {
             if self.name.as_ref().is_none_or(|wanted| *wanted == name) {
                 let runs = client.deploy_runs(&name).await.map_err(ask::explain)?;
                 let forms = if with_forms { client.forms(&name).await } else { None };
-                listed.push(Listed { name, deployment, runs, forms: forms.unwrap_or_default() });
+                listed.push(ListedApp { name, deployment, runs, forms: forms.unwrap_or_default() });
             }
         }
         Ok(listed)
     }
 }
 
-impl Listed {
+impl ListedApp {
     fn json(&self) -> Value {
         let mut json = deployment_json((&self.name, &self.deployment));
         (json["deployments"], json["forms"]) = (json!(self.runs), json!(self.forms));

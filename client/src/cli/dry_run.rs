@@ -6,7 +6,7 @@ use conclave_client_lib::applications::reason_with;
 use conclave_client_lib::internal::input_of;
 use conclave_client_lib::text::{insert_bytes, one_line};
 use conclave_config::ExitCode;
-use conclave_protocol::applications::{DryRun, Failure as Reason, Kind};
+use conclave_protocol::applications::{DryRun, Failure as Reason, RequestKind};
 use serde_json::{Map, Value, json};
 
 use super::common::{Common, closing};
@@ -16,7 +16,7 @@ use super::output::{Failure, Format, print};
 pub(super) async fn run(
     client: &Client,
     name: &str,
-    kind: Kind,
+    kind: RequestKind,
     input: &str,
     common: &Common,
 ) -> Result<ExitCode, Failure> {

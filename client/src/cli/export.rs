@@ -11,7 +11,7 @@ use std::path::PathBuf;
 
 use crate::cli::common::{Common, closing};
 use crate::cli::copies::destination::Destination;
-use crate::cli::copies::source::{Decryption, Source};
+use crate::cli::copies::source::{CopySource, Decryption};
 use crate::cli::copies::spool::Spool;
 use crate::cli::import::meter::Meter;
 use crate::cli::output::{Failure, Format, note, print_json, warn};
@@ -75,7 +75,7 @@ impl Export {
         common: &Common,
         destination: &Destination,
     ) -> Result<(Value, String), Failure> {
-        let source = Source::new(
+        let source = CopySource::new(
             &common.connect()?,
             self.prefix.as_encoded_bytes().to_vec(),
             self.decryption.clone(),

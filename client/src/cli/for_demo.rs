@@ -20,8 +20,8 @@ pub use super::cluster::writers::Writers;
 pub use super::cluster::{Cluster, Shape};
 pub use super::console::Page;
 pub use super::console::demonstration::{
-    Act, Ask, Board, Contender, Deceit, Demonstration, Exhibit, Figure, Harm, Outcome, Scene,
-    Slide, Step,
+    Act, Ask, Board, Contender, Deceit, Demonstration, DemonstrationStep, Exhibit, Figure, Harm,
+    Scene, Slide, StepOutcome,
 };
 pub use super::demo::{Demo, run_program};
 pub use super::proofs::evidence::check as check_evidence;

@@ -51,7 +51,7 @@ use conclave_config::program::command_line::{
     CompletionsArgs, ManualArgs, without_empty_variables,
 };
 use conclave_config::program::terminal::for_terminal;
-use conclave_protocol::applications::Kind;
+use conclave_protocol::applications::RequestKind;
 use console::View;
 use std::ffi::OsString;
 use std::io::Write as _;
@@ -255,7 +255,7 @@ fn dispatch(command: Command, common: &Common) -> Result<ExitCode, Failure> {
         Command::Cas(command) => common.block_on(command.run(common)),
         Command::Compact(command) => common.block_on(command.run(common)),
         Command::Call(command) => common.block_on(command.run(common)),
-        Command::Query(command) => common.block_on(command.run(Kind::Query, None, common)),
+        Command::Query(command) => common.block_on(command.run(RequestKind::Query, None, common)),
         Command::Lookup(command) => common.block_on(command.run(common)),
         Command::Events(command) => command.run(common),
         Command::Applications(command) => common.block_on(command.run(common)),

@@ -30,9 +30,9 @@ use conclave_protocol::engine_status::EngineStatus;
 use conclave_protocol::frames::browse_wire::{self, Frame, Query, Reply};
 use conclave_protocol::frames::client_wire::{ClientFrame, NodeFrame, NodeStatus, StatusDetails};
 use conclave_protocol::frames::epoch_wire::{self, Announcement, Settings};
-use conclave_protocol::frames::read_wire::{self, Answer, Consistency, Question};
+use conclave_protocol::frames::read_wire::{self, Consistency, Question, ReadAnswer};
 use conclave_protocol::message::{Batch, SignedRequest};
-use conclave_protocol::outcome::Found;
+use conclave_protocol::outcome::ReadOutcome;
 use conclave_protocol::types::{ClientId, Epoch, ReplicaId, Sequence, Timestamp};
 use conclave_protocol::wire;
 use echo::StoreWithEcho;
@@ -276,9 +276,9 @@ async fn serve(
             let found = if consistency == Consistency::Stale && replica.mode.answers() {
                 replica.executor.read(&client, &operations).unwrap()
             } else {
-                Found::Elsewhere { leader: None }
+                ReadOutcome::Elsewhere { leader: None }
             };
-            let _ = out.send(read_wire::encode(&Answer { token, found }));
+            let _ = out.send(read_wire::encode(&ReadAnswer { token, found }));
         }
         if frames.is_empty() {
             continue;

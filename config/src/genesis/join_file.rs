@@ -23,7 +23,7 @@ use crate::files::write_file;
 use crate::genesis::REPLICAS_MAX;
 use crate::genesis::text::quoted;
 use crate::parse::address::Address;
-use crate::parse::document::{self, Section, Source, shown};
+use crate::parse::document::{self, Section, SourceFile, shown};
 use crate::parse::name;
 use conclave_crypto::signature::{Signed, signing_bytes};
 use conclave_crypto::{Digest, SecretKey, Signature, VerifyingKey, bare_lines};
@@ -138,7 +138,7 @@ pub(crate) fn render_complete(
 pub fn parse(path: &Path, text: &str) -> Result<Signed<Join>, ConfigError> {
     let (join, None) = parse_any(path, text)? else {
         let message = "this is the join file of a whole organization; expected that of one key, such as client.join in its home";
-        return Err(Source::new(path, text).error(None, message));
+        return Err(SourceFile::new(path, text).error(None, message));
     };
     refuse_owner(path, join)
 }
@@ -161,7 +161,7 @@ pub(crate) fn parse_any(
     text: &str,
 ) -> Result<(Signed<Join>, Option<FirstKeys>), ConfigError> {
     let text = bare_lines(text);
-    let source = Source::new(path, &text);
+    let source = SourceFile::new(path, &text);
     let keys = [
         "organization",
         "key",

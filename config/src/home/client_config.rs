@@ -20,7 +20,7 @@ use crate::home::addresses::{Addresses, addresses, check_addresses};
 use crate::home::file_names;
 use crate::home::members_file::MembersFile;
 use crate::home::node_config::{NodeHome, cluster, pinned};
-use crate::parse::document::{self, Section, Source};
+use crate::parse::document::{self, Section, SourceFile};
 use conclave_crypto::{Digest, SecretKey};
 use conclave_protocol::membership::{ClientEntry, Genesis};
 use std::path::{Path, PathBuf};
@@ -78,7 +78,7 @@ impl ClientConfig {
     /// # Errors
     /// When the content is invalid.
     pub fn parse(path: &Path, text: &str) -> Result<Self, ConfigError> {
-        let source = Source::new(path, text);
+        let source = SourceFile::new(path, text);
         let table = source.parse()?;
         let keys =
             ["genesis", "cluster", "key", "session", "timeout_ms", PUBLIC_PREFIXES, "addresses"];
@@ -108,7 +108,7 @@ impl ClientConfig {
         prefixes.sort();
         prefixes.dedup();
         let list = toml::Value::from(prefixes).to_string();
-        let table = Source::new(&self.path, &text).parse()?.into_inner();
+        let table = SourceFile::new(&self.path, &text).parse()?.into_inner();
         let (place, new) = match table.get(PUBLIC_PREFIXES) {
             Some(value) => (value.span(), list),
             // Below the heading of a table, the key would belong to that table.

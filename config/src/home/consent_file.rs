@@ -9,7 +9,7 @@
 
 use crate::error::ConfigError;
 use crate::files::write_file;
-use crate::parse::document::{self, Section, Source, shown};
+use crate::parse::document::{self, Section, SourceFile, shown};
 use conclave_protocol::types::ReplicaId;
 use conclave_protocol::version::{ClusterVersion, Consent, LeftBehind};
 use std::collections::BTreeSet;
@@ -40,7 +40,7 @@ impl ConsentFile {
             return Ok(None);
         }
         let text = document::read(&path)?;
-        let source = Source::new(&path, &text);
+        let source = SourceFile::new(&path, &text);
         let table = source.parse()?;
         let file = Section::root(source, &table, &["version", "leave_behind"])?;
         let version = file.integer("version", 2..=u64::from(u32::MAX))?;

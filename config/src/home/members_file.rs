@@ -42,7 +42,7 @@ pub struct MembersFile {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Text {
+struct MembersText {
     format: u32,
     cluster: Digest,
     links: Vec<EpochLink>,
@@ -126,7 +126,7 @@ impl MembersFile {
             line: None,
             message: format!("{problem}; a member makes one with `conclave members --save FILE`"),
         };
-        let text: Text = serde_json::from_str(text)
+        let text: MembersText = serde_json::from_str(text)
             .map_err(|error| invalid(format!("this is not a members file ({error})")))?;
         if text.format != FORMAT {
             let format = text.format;
@@ -198,7 +198,7 @@ impl MembersFile {
     #[must_use]
     pub fn to_text(&self, cluster: Digest) -> String {
         let (links, learners) = (self.links.clone(), self.learners.clone());
-        let text = serde_json::to_string(&Text { format: FORMAT, cluster, links, learners });
+        let text = serde_json::to_string(&MembersText { format: FORMAT, cluster, links, learners });
         text.expect("the fields have no maps, and so have a JSON form") + "\n"
     }
 

@@ -37,7 +37,7 @@ use crate::home::addresses::{Addresses, addresses, check_addresses};
 use crate::home::file_names;
 use crate::home::members_file::MembersFile;
 use crate::parse::address::Address;
-use crate::parse::document::{self, Section, Source, shown};
+use crate::parse::document::{self, Section, SourceFile, shown};
 use crate::parse::nearest::nearest;
 use conclave_crypto::{Digest, PublicKey, SecretKey};
 use conclave_protocol::limits::REPLICAS_MAX;
@@ -157,7 +157,7 @@ impl NodeConfig {
     /// # Errors
     /// When the content is invalid.
     pub fn parse(path: &Path, text: &str) -> Result<Self, ConfigError> {
-        let source = Source::new(path, text);
+        let source = SourceFile::new(path, text);
         let table = source.parse()?;
         let keys = [
             "replica",

@@ -16,7 +16,7 @@ use crate::files::write_file;
 use crate::genesis::join_file;
 use crate::home::client_home::{self, ClientOptions};
 use crate::home::members_file::MembersFile;
-use crate::parse::document::{self, Section, Source};
+use crate::parse::document::{self, Section, SourceFile};
 use conclave_crypto::signature::Signed;
 use conclave_protocol::governance::FirstKeys;
 use conclave_protocol::join::Join;
@@ -51,7 +51,7 @@ impl OwnerFile {
             return Ok(None);
         }
         let text = document::read(&path)?;
-        let source = Source::new(&path, &text);
+        let source = SourceFile::new(&path, &text);
         let table = source.parse()?;
         let file =
             Section::root(source, &table, &["number", "organization", "key", "role", "signature"])?;

@@ -30,7 +30,8 @@ const LINES_MAX: usize = 500_000;
 pub(crate) fn read(path: &Path) -> Result<String, ConfigError> {
     let bytes = bounded::read_file(path, FILE_BYTES_MAX).map_err(|source| {
         if bounded::is_too_large(&source) {
-            Source::new(path, "").error(None, format!("{source}; this is not a configuration file"))
+            SourceFile::new(path, "")
+                .error(None, format!("{source}; this is not a configuration file"))
         } else {
             ConfigError::Read { path: path.to_path_buf(), source }
         }
@@ -67,12 +68,12 @@ pub(crate) fn read_in_home(
 
 /// A file's name and text, to which all places in messages refer.
 #[derive(Clone, Copy)]
-pub(crate) struct Source<'a> {
+pub(crate) struct SourceFile<'a> {
     path: &'a Path,
     text: &'a str,
 }
 
-impl<'a> Source<'a> {
+impl<'a> SourceFile<'a> {
     pub(crate) fn new(path: &'a Path, text: &'a str) -> Self {
         Self { path, text }
     }
@@ -93,13 +94,17 @@ impl<'a> Source<'a> {
         self.path.parent().unwrap_or(Path::new("")).to_path_buf()
     }
 
-    pub(crate) fn error(self, line: Option<Line<'_>>, message: impl Into<String>) -> ConfigError {
-        let line = line.map(Line::number);
+    pub(crate) fn error(
+        self,
+        line: Option<SourceLine<'_>>,
+        message: impl Into<String>,
+    ) -> ConfigError {
+        let line = line.map(SourceLine::number);
         ConfigError::Invalid { path: self.path.to_path_buf(), line, message: message.into() }
     }
 
-    fn line(self, offset: usize) -> Line<'a> {
-        Line { before: &self.text.as_bytes()[..offset.min(self.text.len())] }
+    fn line(self, offset: usize) -> SourceLine<'a> {
+        SourceLine { before: &self.text.as_bytes()[..offset.min(self.text.len())] }
     }
 
     /// Refuses a text whose tree would be far larger than that of any configuration.
@@ -128,17 +133,17 @@ impl<'a> Source<'a> {
 
 /// A line of a file. Its number takes a pass over the text, so it is counted only for an error.
 #[derive(Clone, Copy)]
-pub(crate) struct Line<'a> {
+pub(crate) struct SourceLine<'a> {
     before: &'a [u8],
 }
 
-impl Line<'_> {
+impl SourceLine<'_> {
     fn number(self) -> usize {
         1 + self.before.iter().filter(|byte| **byte == b'\n').count()
     }
 }
 
-impl fmt::Display for Line<'_> {
+impl fmt::Display for SourceLine<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.number().fmt(f)
     }
@@ -162,18 +167,18 @@ fn not_typed(line: &str) -> Option<&'static str> {
 
 /// One table of a file.
 pub(crate) struct Section<'a> {
-    source: Source<'a>,
+    source: SourceFile<'a>,
     /// Its name in messages, such as `[limits]`.
     name: &'static str,
     table: &'a DeTable<'a>,
     /// The line of its header; none for the file as a whole.
-    line: Option<Line<'a>>,
+    line: Option<SourceLine<'a>>,
 }
 
 impl<'a> Section<'a> {
     /// The top level of a file.
     pub(crate) fn root(
-        source: Source<'a>,
+        source: SourceFile<'a>,
         table: &'a Spanned<DeTable<'a>>,
         keys: &[&str],
     ) -> Result<Self, ConfigError> {
@@ -279,7 +284,7 @@ impl<'a> Section<'a> {
         key: &str,
         name: &'static str,
         expected: &str,
-    ) -> Result<Vec<(&'a str, &'a str, Line<'a>)>, ConfigError> {
+    ) -> Result<Vec<(&'a str, &'a str, SourceLine<'a>)>, ConfigError> {
         let Some(value) = self.table.get(key) else { return Ok(Vec::new()) };
         let DeValue::Table(table) = value.get_ref() else {
             return Err(self.unexpected(key, value, &format!("a table, under {name}")));
@@ -294,7 +299,7 @@ impl<'a> Section<'a> {
     }
 
     /// The error for a mistake in this line.
-    pub(crate) fn error_in(&self, line: Line<'_>, message: impl Into<String>) -> ConfigError {
+    pub(crate) fn error_in(&self, line: SourceLine<'_>, message: impl Into<String>) -> ConfigError {
         self.source.error(Some(line), message)
     }
 
@@ -401,7 +406,7 @@ impl<'a> Section<'a> {
     }
 
     /// The line of a key's value, else that of the table.
-    pub(crate) fn line_of(&self, key: &str) -> Option<Line<'a>> {
+    pub(crate) fn line_of(&self, key: &str) -> Option<SourceLine<'a>> {
         self.table.get(key).map(|value| self.source.line(value.span().start)).or(self.line)
     }
 

@@ -29,7 +29,7 @@ const ROUND_MS: u64 = 500;
 
 /// An action that the caller of [`Continuity`] carries out.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Action {
+pub enum ContinuityAction {
     /// Send this query to this voter, if it is connected.
     Ask(ReplicaId, Frame<Query>),
     /// Send this query to all connected voters.
@@ -58,10 +58,10 @@ pub struct Continuity {
     floor: Floor,
     landmark: Option<Landmark>,
     /// The voters that have yet to show a landmark since their connection ended.
-    checks: BTreeMap<ReplicaId, (Landmark, Verdict)>,
+    checks: BTreeMap<ReplicaId, (Landmark, ContinuityVerdict)>,
     round: Round,
     loss: Option<Loss>,
-    actions: VecDeque<Action>,
+    actions: VecDeque<ContinuityAction>,
 }
 
 /// No request that begins after `since_ms` may find the ledger below this.
@@ -80,7 +80,7 @@ struct Landmark {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
+enum ContinuityVerdict {
     Awaited,
     Behind,
     Differs,
@@ -115,7 +115,7 @@ impl Continuity {
     pub fn on_other_voters(&mut self, f_plus_one: usize, votes: impl Fn(ReplicaId) -> bool) {
         (self.f_plus_one, self.round) = (f_plus_one, Round::default());
         self.checks.retain(|id, _| votes(*id));
-        self.checks.values_mut().for_each(|(_, verdict)| *verdict = Verdict::Awaited);
+        self.checks.values_mut().for_each(|(_, verdict)| *verdict = ContinuityVerdict::Awaited);
     }
 
     /// Notes the end of a connection. The client's watches have reached `revision`.
@@ -123,13 +123,15 @@ impl Continuity {
         if (self.reached, revision) != (self.floor.height, self.floor.revision) {
             self.floor = Floor { height: self.reached, revision, since_ms: now_ms };
         }
-        self.checks.extend(self.landmark.map(|landmark| (voter, (landmark, Verdict::Awaited))));
+        self.checks
+            .extend(self.landmark.map(|landmark| (voter, (landmark, ContinuityVerdict::Awaited))));
     }
 
     /// Notes a new connection.
     pub fn on_connected(&mut self, voter: ReplicaId) {
         if let Some((landmark, _)) = self.checks.get(&voter) {
-            self.actions.push_back(Action::Ask(voter, header_query(CHECK, landmark.height)));
+            self.actions
+                .push_back(ContinuityAction::Ask(voter, header_query(CHECK, landmark.height)));
         }
     }
 
@@ -177,7 +179,7 @@ impl Continuity {
         }
         if revision > self.round.revision || self.reached > self.landmark_height() {
             // A replica that is asked for a block beyond its ledger names its last one.
-            self.actions.push_back(Action::AskAll(header_query(TIP, Sequence(u64::MAX))));
+            self.actions.push_back(ContinuityAction::AskAll(header_query(TIP, Sequence(u64::MAX))));
         }
         // The replies of the round before still count, since a round trip may take longer than a round.
         let named = std::mem::take(&mut self.round.named);
@@ -186,13 +188,13 @@ impl Continuity {
             self.on_connected(voter);
         }
         // Replicas that are behind prove nothing: after a power failure all execute their journals again.
-        if self.count(Verdict::Behind) >= self.f_plus_one {
-            self.actions.push_back(Action::Read);
+        if self.count(ContinuityVerdict::Behind) >= self.f_plus_one {
+            self.actions.push_back(ContinuityAction::Read);
         }
     }
 
     /// Returns the next action.
-    pub fn poll(&mut self) -> Option<Action> {
+    pub fn poll(&mut self) -> Option<ContinuityAction> {
         self.actions.pop_front()
     }
 
@@ -206,7 +208,7 @@ impl Continuity {
         self.reached = self.reached.max(reached);
         if reached > self.round.asked.max(self.landmark_height()) {
             self.round.asked = reached;
-            self.actions.push_back(Action::AskAll(header_query(LANDMARK, reached)));
+            self.actions.push_back(ContinuityAction::AskAll(header_query(LANDMARK, reached)));
         }
     }
 
@@ -215,13 +217,13 @@ impl Continuity {
         let Landmark { height, batch } = *landmark;
         let differs = |header: &BlockHeader| header.height == height && header.batch != batch;
         if matches!(reply, Reply::Headers(headers) if headers.iter().any(differs)) {
-            *verdict = Verdict::Differs;
+            *verdict = ContinuityVerdict::Differs;
         } else if matches!(reply, Reply::Unavailable(Unavailable::Behind(_))) {
-            *verdict = Verdict::Behind;
+            *verdict = ContinuityVerdict::Behind;
         } else if matches!(reply, Reply::Headers(_) | Reply::Unavailable(Unavailable::Pruned(_))) {
             self.checks.remove(&from);
         }
-        if self.count(Verdict::Differs) >= self.f_plus_one {
+        if self.count(ContinuityVerdict::Differs) >= self.f_plus_one {
             self.loss.get_or_insert(Loss { proven: height, found: height });
         }
     }
@@ -236,7 +238,7 @@ impl Continuity {
         self.landmark.map_or(Sequence(0), |landmark| landmark.height)
     }
 
-    fn count(&self, verdict: Verdict) -> usize {
+    fn count(&self, verdict: ContinuityVerdict) -> usize {
         self.checks.values().filter(|(_, found)| *found == verdict).count()
     }
 }
@@ -295,7 +297,7 @@ mod tests {
         let mut client = disconnected();
         (0..4).for_each(|voter| reply(&mut client, voter, CHECK, behind(3)));
         client.on_tick(Revision(9), ROUND_MS);
-        assert_eq!((client.loss(), client.actions.back()), (None, Some(&Action::Read)));
+        assert_eq!((client.loss(), client.actions.back()), (None, Some(&ContinuityAction::Read)));
     }
 
     #[test]

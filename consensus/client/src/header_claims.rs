@@ -59,12 +59,12 @@ impl MarkedHeader {
 /// Memory: at most one header for each replica that was asked.
 #[derive(Debug, Default)]
 pub struct HeaderClaims {
-    claims: Vec<Claim>,
+    claims: Vec<HeaderClaim>,
 }
 
 /// The replicas that name one header.
 #[derive(Debug)]
-struct Claim {
+struct HeaderClaim {
     header: BlockHeader,
     by: Vec<Member>,
     /// `None` if the header does not fit the proven changes of members.
@@ -85,7 +85,7 @@ impl HeaderClaims {
         }
         let at = self.claims.iter().position(|claim| claim.header == header).unwrap_or_else(|| {
             let signers = chain.signers(&header).ok();
-            self.claims.push(Claim { header, by: Vec::new(), signers });
+            self.claims.push(HeaderClaim { header, by: Vec::new(), signers });
             self.claims.len() - 1
         });
         let claim = &mut self.claims[at];
@@ -114,11 +114,12 @@ impl HeaderClaims {
     /// The replicas that named another header than the one that the present voters agree on.
     pub fn liars(&self) -> impl Iterator<Item = &Member> {
         let agreed = self.best_claim().filter(|(_, signers)| mark_of(signers) > Mark::Reported);
-        let is_false = move |it: &&Claim| agreed.is_some_and(|(best, _)| best.header != it.header);
+        let is_false =
+            move |it: &&HeaderClaim| agreed.is_some_and(|(best, _)| best.header != it.header);
         self.claims.iter().filter(is_false).flat_map(|claim| &claim.by)
     }
 
-    fn best_claim(&self) -> Option<(&Claim, &Signers)> {
+    fn best_claim(&self) -> Option<(&HeaderClaim, &Signers)> {
         let fitting = self.claims.iter().filter_map(|it| Some((it, it.signers.as_ref()?)));
         fitting
             .filter(|(_, signers)| signers.has_own_word())

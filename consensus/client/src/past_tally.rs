@@ -86,7 +86,7 @@ mod tests {
     use super::*;
     use conclave_crypto::SecretKey;
     use conclave_protocol::kv::call::{KeyRange, PutLease};
-    use conclave_protocol::past::{Change, Cursor, Place};
+    use conclave_protocol::past::{Change, ChangePlace, Cursor};
     use conclave_protocol::types::{ReplicaId, Sequence};
 
     /// A page such as `ab|c`, which has the keys a and b, and whose rest begins at c.
@@ -97,7 +97,7 @@ mod tests {
             key: vec![key],
             put: None,
             lease: PutLease::None,
-            place: Place::default(),
+            place: ChangePlace::default(),
             origin: None,
         };
         let next = next.map(|it| Cursor::Key(it.as_bytes().to_vec().into()));
@@ -139,11 +139,11 @@ mod tests {
 
     #[test]
     fn a_liar_cannot_move_a_reader_beyond_its_period() {
-        let (from, through) = (Place::default(), Sequence(7));
+        let (from, through) = (ChangePlace::default(), Sequence(7));
         let selection = Selection::Period { keys: KeyRange::prefix([]), from, through };
         let liar = conclave_protocol::fixture::genesis().membership.members[0].clone();
         for (height, is_possible) in [(7, true), (8, false)] {
-            let next = Some(Cursor::Place(Place::start_of(Sequence(height))));
+            let next = Some(Cursor::Place(ChangePlace::start_of(Sequence(height))));
             let page = Page { next, ..Page::default() };
             assert_eq!(PastTally::new(&selection).count(liar.clone(), page), is_possible);
         }

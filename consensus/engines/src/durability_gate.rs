@@ -30,7 +30,7 @@ pub struct JournalWrite {
 
 /// The outcome of one step.
 #[derive(Debug)]
-pub struct Step<M> {
+pub struct GatedStep<M> {
     /// To be written with one sync, after all earlier writes.
     pub write: Option<JournalWrite>,
     /// To be carried out now, in order.
@@ -83,7 +83,7 @@ impl<M> DurabilityGate<M> {
 
     /// Takes the effects of one step, in the order in which the engine emitted them.
     #[must_use]
-    pub fn order(&mut self, effects: Vec<Effect<M>>) -> Step<M> {
+    pub fn order(&mut self, effects: Vec<Effect<M>>) -> GatedStep<M> {
         let mut records = Vec::new();
         let next = WriteNumber(self.issued.0 + 1);
         let mut ready = Vec::new();
@@ -127,7 +127,7 @@ impl<M> DurabilityGate<M> {
             self.writes.push_back((next, self.persists));
             JournalWrite { number: next, records }
         });
-        Step { write, ready }
+        GatedStep { write, ready }
     }
 
     fn may_wait(&self, effect: &Effect<M>) -> bool {

@@ -29,12 +29,12 @@ pub struct JournaledBatch {
     /// The batch and its slot. The proof is that of `standing`.
     pub committed: Committed,
     /// How far it came.
-    pub standing: Standing,
+    pub standing: BatchStanding,
 }
 
 /// How far a batch came, as one journal knows. Of two batches in one slot and epoch, the greater one counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Standing {
+pub enum BatchStanding {
     /// The replica gave its last vote for it in this view or term, so it may have been decided.
     Accepted(View),
     /// It was decided.
@@ -65,8 +65,8 @@ mod tests {
     use conclave_protocol::types::Epoch;
     use std::sync::Arc;
 
-    fn journal(log_end: Option<(u64, u64)>, standings: &[Standing]) -> Journaled {
-        let batch = |(sequence, standing): (u64, &Standing)| {
+    fn journal(log_end: Option<(u64, u64)>, standings: &[BatchStanding]) -> Journaled {
+        let batch = |(sequence, standing): (u64, &BatchStanding)| {
             let (sequence, batch) = (Sequence(sequence), Arc::new(Batch::null()));
             let committed = Committed { sequence, epoch: Epoch(0), batch, proof: Vec::new() };
             JournaledBatch { committed, standing: *standing }
@@ -78,18 +78,18 @@ mod tests {
         }
     }
 
-    fn best(journals: Vec<Journaled>) -> Vec<Standing> {
+    fn best(journals: Vec<Journaled>) -> Vec<BatchStanding> {
         candidates(journals).values().map(|batches| batches[0].standing).collect()
     }
 
-    const OLD: Standing = Standing::Accepted(View(1));
-    const NEW: Standing = Standing::Accepted(View(2));
+    const OLD: BatchStanding = BatchStanding::Accepted(View(1));
+    const NEW: BatchStanding = BatchStanding::Accepted(View(2));
 
     #[test]
     fn in_each_slot_a_decision_counts_and_otherwise_the_highest_view() {
         let journals =
-            vec![journal(None, &[NEW, OLD, OLD]), journal(None, &[Standing::Decided, NEW])];
-        assert_eq!(best(journals), [Standing::Decided, NEW, OLD]);
+            vec![journal(None, &[NEW, OLD, OLD]), journal(None, &[BatchStanding::Decided, NEW])];
+        assert_eq!(best(journals), [BatchStanding::Decided, NEW, OLD]);
     }
 
     #[test]

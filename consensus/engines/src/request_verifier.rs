@@ -3,7 +3,7 @@
 use super::checked_bundles::{BundleChecker, CheckedBundles};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::KeyCache;
-use conclave_crypto::strict::{Claim, verify_each};
+use conclave_crypto::strict::{SignatureClaim, verify_each};
 use conclave_crypto::{mistake, reached};
 use conclave_protocol::generations::Generations;
 use conclave_protocol::message::{RequestError, SignedRequest};
@@ -109,7 +109,7 @@ impl RequestVerifier {
             {
                 places.push(place);
                 let message = [prefix.as_slice(), request.bytes()];
-                claims.push(Claim { key, message, signature: request.signature() });
+                claims.push(SignatureClaim { key, message, signature: request.signature() });
             }
         }
         let answers = verify_each(&claims);

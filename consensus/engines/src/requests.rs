@@ -41,7 +41,7 @@ mod turns;
 
 use decided::Decided;
 use flights::Flights;
-use lane::{Key, Lane, Pending};
+use lane::{Key, Lane, QueuedRequest};
 use restriction::Restriction;
 use share::{Account, Route, SHARE_MIN, Shares};
 use turns::Turns;
@@ -82,7 +82,7 @@ const ORIGIN_BYTES_MAX: usize = 32 << 20;
 pub const FORWARD_AGAIN_MS: u64 = 250;
 
 #[derive(Default)]
-struct Usage {
+struct QueueUsage {
     items: usize,
     bytes: usize,
 }
@@ -97,7 +97,7 @@ pub struct RequestQueue {
     reminder: Option<reminding::Reminder>,
     /// Whether large requests are kept out of batches.
     holds_large: bool,
-    usage: BTreeMap<Origin, Usage>,
+    usage: BTreeMap<Origin, QueueUsage>,
     arrivals: u64,
     unproposed: usize,
     flights: Flights,
@@ -232,7 +232,7 @@ impl RequestQueue {
         let size = Size::of(&request);
         lane.queue(size, origin).push_back((session, number));
         let arrival = self.arrivals;
-        let pending = Pending {
+        let pending = QueuedRequest {
             request,
             origin,
             arrival,
@@ -409,7 +409,7 @@ impl RequestQueue {
 
     /// Removes those of a client's requests that meet the condition, although they are not decided. Returns whether there were
     /// any.
-    fn drop_where(&mut self, client: ClientId, goes: impl Fn(&Pending) -> bool) -> bool {
+    fn drop_where(&mut self, client: ClientId, goes: impl Fn(&QueuedRequest) -> bool) -> bool {
         let Some(lane) = self.lanes.get_mut(&client) else { return false };
         let gone = lane.pending.iter().filter(|(_, pending)| goes(pending));
         let gone: Vec<Key> = gone.map(|(key, _)| *key).collect();
@@ -433,7 +433,7 @@ impl RequestQueue {
         true
     }
 
-    fn pending_mut(&mut self, key: &RequestKey) -> Option<&mut Pending> {
+    fn pending_mut(&mut self, key: &RequestKey) -> Option<&mut QueuedRequest> {
         self.lanes.get_mut(&key.client)?.pending.get_mut(&(key.session, key.number))
     }
 }
@@ -475,7 +475,7 @@ fn set_pending(
 }
 
 /// Takes a request that has left its lane out of all counts.
-fn release(usage: &mut BTreeMap<Origin, Usage>, lane: &mut Lane, pending: &Pending) {
+fn release(usage: &mut BTreeMap<Origin, QueueUsage>, lane: &mut Lane, pending: &QueuedRequest) {
     lane.arrivals.remove(&pending.arrival);
     lane.proposed[Route::of(pending.origin) as usize] -= usize::from(pending.proposed);
     if let Some(used) = usage.get_mut(&pending.origin) {

@@ -15,19 +15,19 @@ use std::collections::BTreeMap;
 const EXAMINED: &str = "data that the transaction examines";
 
 /// The most that one call examines.
-const CALL_MAX: Work = Work { rows: 65_536, bytes: 64 << 20 };
+const CALL_MAX: StoreWork = StoreWork { rows: 65_536, bytes: 64 << 20 };
 
 /// The most that the calls of one block examine beyond what is free.
-const BLOCK_MAX: Work = Work { rows: 4 * CALL_MAX.rows, bytes: 4 * CALL_MAX.bytes };
+const BLOCK_MAX: StoreWork = StoreWork { rows: 4 * CALL_MAX.rows, bytes: 4 * CALL_MAX.bytes };
 
 /// The part of each call that its block is not charged for, so that a few scans cannot starve the small calls.
-const FREE: Work = Work { rows: 64, bytes: 64 << 10 };
+const FREE: StoreWork = StoreWork { rows: 64, bytes: 64 << 10 };
 
 /// The most that a call examines beyond what is free if it is not ordered. Blocks wait for such a read.
-const READ_MAX: Work = Work { rows: 1_024, bytes: ANSWER_BYTES_MAX };
+const READ_MAX: StoreWork = StoreWork { rows: 1_024, bytes: ANSWER_BYTES_MAX };
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Work {
+struct StoreWork {
     rows: usize,
     bytes: usize,
 }
@@ -35,7 +35,7 @@ struct Work {
 /// The work that is left for the calls of a block.
 #[derive(Debug)]
 pub struct BlockBudget {
-    left: Work,
+    left: StoreWork,
 }
 
 /// The budgets of a block by organization, so that no client can starve those of the others.
@@ -45,15 +45,15 @@ pub(crate) struct BlockBudgets(BTreeMap<String, BlockBudget>);
 /// The budget of one call.
 #[derive(Debug)]
 pub struct Budget {
-    examined: Work,
+    examined: StoreWork,
     /// The block's budget when the call began.
-    block: Work,
+    block: StoreWork,
     answered_bytes: usize,
     /// The bytes that the block's answers could still take when the call began.
     block_answer_bytes: usize,
 }
 
-impl Work {
+impl StoreWork {
     fn minus(self, other: Self) -> Self {
         Self {
             rows: self.rows.saturating_sub(other.rows),
@@ -89,7 +89,7 @@ impl BlockBudget {
     #[must_use]
     pub fn begin(&self, answer_bytes_max: usize) -> Budget {
         Budget {
-            examined: Work::default(),
+            examined: StoreWork::default(),
             block: self.left,
             answered_bytes: 0,
             block_answer_bytes: answer_bytes_max,

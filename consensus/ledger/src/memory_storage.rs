@@ -26,7 +26,7 @@ struct Tables([Arc<Rows>; Table::ALL.len()]);
 type Before = (Table, Vec<u8>, Option<Arc<[u8]>>);
 
 #[derive(Debug, Default)]
-struct State {
+struct MemoryState {
     tables: Tables,
     /// For each batch since the last sync, in order: the old values, which a power failure puts back in reverse order.
     undo: Vec<Vec<Before>>,
@@ -39,7 +39,7 @@ struct State {
 
 /// An in-memory storage that can simulate a power failure. Share it in an `Arc`.
 #[derive(Debug, Default)]
-pub struct MemoryStorage(RwLock<State>);
+pub struct MemoryStorage(RwLock<MemoryState>);
 
 impl MemoryStorage {
     /// An empty storage.
@@ -52,7 +52,7 @@ impl MemoryStorage {
     #[must_use]
     pub fn copy(&self) -> Self {
         let tables = self.read().tables.clone();
-        Self(RwLock::new(State { tables, ..State::default() }))
+        Self(RwLock::new(MemoryState { tables, ..MemoryState::default() }))
     }
 
     /// Makes it say that a sync is a flush.
@@ -109,16 +109,16 @@ impl MemoryStorage {
         self.write_lock().fail_at = Some(write);
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, State> {
+    fn read(&self) -> RwLockReadGuard<'_, MemoryState> {
         self.0.read()
     }
 
-    fn write_lock(&self) -> RwLockWriteGuard<'_, State> {
+    fn write_lock(&self) -> RwLockWriteGuard<'_, MemoryState> {
         self.0.write()
     }
 }
 
-impl State {
+impl MemoryState {
     fn alive(&self, operation: &'static str) -> Result<(), StorageError> {
         match self.fail_at {
             Some(write) if self.writes >= write => Err(StorageError {

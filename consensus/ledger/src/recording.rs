@@ -13,26 +13,26 @@ const SMALL_ROW_BYTES: usize = 4 << 10;
 /// Changes in their order, with the rows that they replaced.
 #[derive(Debug, Default)]
 pub struct Recording {
-    pub(crate) changes: Vec<Change>,
+    pub(crate) changes: Vec<RecordedChange>,
     pub(crate) replaced: Vec<u8>,
 }
 
 /// The change of one key. [`BlockChanges`](crate::changelog::BlockChanges) turns it into an event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Change {
+pub struct RecordedChange {
     /// Its place among all changes.
     pub position: Position,
     /// The key.
     #[serde(with = "serde_bytes")]
     pub key: Vec<u8>,
     /// `None` for a delete.
-    pub(crate) written: Option<Written>,
+    pub(crate) written: Option<WrittenKey>,
     pub(crate) previous: Previous,
 }
 
 /// The key after a put.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Written {
+pub(crate) struct WrittenKey {
     pub(crate) create_revision: Revision,
     pub(crate) version: u64,
     pub(crate) lease: Option<LeaseId>,
@@ -66,7 +66,7 @@ pub(crate) struct Span {
 }
 
 impl Recording {
-    pub(crate) fn changes(&self) -> &[Change] {
+    pub(crate) fn changes(&self) -> &[RecordedChange] {
         &self.changes
     }
 
@@ -90,11 +90,11 @@ impl Recording {
         &mut self,
         revision: Revision,
         key: &[u8],
-        written: Option<Written>,
+        written: Option<WrittenKey>,
         previous: Previous,
     ) {
         let position = Position { revision, index: narrow(self.changes.len()) };
-        self.changes.push(Change { position, key: key.to_vec(), written, previous });
+        self.changes.push(RecordedChange { position, key: key.to_vec(), written, previous });
     }
 
     /// Leaves one change for each key in the recording of one revision: from its first state to its last. A key that was
@@ -104,8 +104,9 @@ impl Recording {
             return;
         }
         let mut firsts = BTreeMap::new();
-        let first_of =
-            |(index, change): (usize, &Change)| *firsts.entry(change.key.clone()).or_insert(index);
+        let first_of = |(index, change): (usize, &RecordedChange)| {
+            *firsts.entry(change.key.clone()).or_insert(index)
+        };
         let firsts: Vec<usize> = self.changes.iter().enumerate().map(first_of).collect();
         for (index, first) in firsts.into_iter().enumerate().filter(|(index, first)| index != first)
         {
@@ -119,7 +120,7 @@ impl Recording {
     /// Appends later changes, whose values lie `offset` bytes further on than they say.
     pub(crate) fn append(&mut self, later: Self, offset: usize) {
         for mut change in later.changes {
-            if let Some(Written { value: Value::Sent(span), .. }) = &mut change.written {
+            if let Some(WrittenKey { value: Value::Sent(span), .. }) = &mut change.written {
                 span.offset += narrow(offset);
             }
             if let Previous::Kept(span) = &mut change.previous {
@@ -131,7 +132,7 @@ impl Recording {
     }
 }
 
-impl Change {
+impl RecordedChange {
     /// Whether the key was set or removed.
     #[must_use]
     pub fn kind(&self) -> EventKind {

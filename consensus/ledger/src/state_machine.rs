@@ -57,12 +57,12 @@ pub trait StateMachine: Send + Sync + 'static {
 
     /// Amends the results of a block's transactions, in order, once all of them have run; from cluster version 2 on. A
     /// result keeps its length.
-    fn finish_block(&self, _height: Sequence, _transactions: &mut [Finished<'_>]) {}
+    fn finish_block(&self, _height: Sequence, _transactions: &mut [FinishedTransaction<'_>]) {}
 }
 
 /// A transaction that has run.
 #[derive(Debug)]
-pub struct Finished<'a> {
+pub struct FinishedTransaction<'a> {
     /// Its operations.
     pub operations: &'a [u8],
     /// Its result.

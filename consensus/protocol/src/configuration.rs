@@ -4,7 +4,7 @@
 //! can enter an epoch, and a verifier check its blocks, without the ledger's state.
 
 use super::membership::{Genesis, Limits, Member, membership_change_digest};
-use super::message::{Batch, Change, SignedRequest};
+use super::message::{Batch, BatchChange, SignedRequest};
 use super::rules::Rules;
 use super::version::ClusterVersion;
 use conclave_crypto::digest::Digest;
@@ -68,12 +68,12 @@ impl Configuration {
 
     /// The configuration after a change that took effect.
     #[must_use]
-    pub fn after(&self, change: &Change) -> Self {
+    pub fn after(&self, change: &BatchChange) -> Self {
         let mut next = self.clone();
         match change {
-            Change::Rejoin(_) => {}
-            Change::Version(switch) => next.version = switch.version,
-            Change::Configure(configure) => {
+            BatchChange::Rejoin(_) => {}
+            BatchChange::Version(switch) => next.version = switch.version,
+            BatchChange::Configure(configure) => {
                 if configure.members != self.members {
                     next.members_digest =
                         membership_change_digest(&self.members_digest, &configure.members);

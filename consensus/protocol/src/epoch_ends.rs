@@ -6,7 +6,7 @@
 
 use crate::configuration::Configuration;
 use crate::membership::{Genesis, Membership};
-use crate::message::{Batch, Change, EpochEnd};
+use crate::message::{Batch, BatchChange, EpochEnd};
 use crate::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -30,7 +30,7 @@ pub struct EpochEnds {
 impl EpochEnds {
     /// Adds the end of the newest epoch.
     pub fn push(&mut self, end: Arc<EpochEnd>) {
-        if let Some(Change::Rejoin(rejoin)) = &end.batch.change {
+        if let Some(BatchChange::Rejoin(rejoin)) = &end.batch.change {
             self.rejoined.insert(rejoin.value.replica, end.header.timestamp);
         } else {
             self.reconfigured.push((end.header.epoch, Arc::clone(&end.batch)));
@@ -114,7 +114,12 @@ mod tests {
             },
             certificate: CheckpointCertificate { checkpoint, signatures: Vec::new() },
             next: Membership { epoch: next_epoch, first: 2, members: Vec::new() },
-            batch: Arc::new(Batch::new(Timestamp(0), false, Some(Change::Rejoin(rejoin)), vec![])),
+            batch: Arc::new(Batch::new(
+                Timestamp(0),
+                false,
+                Some(BatchChange::Rejoin(rejoin)),
+                vec![],
+            )),
         })
     }
 

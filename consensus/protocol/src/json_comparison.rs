@@ -16,17 +16,18 @@ use std::fmt;
 /// field, as when the text is not an object.
 pub fn compare(json: &str, expected: &Value) -> Result<(), String> {
     let (mut parser, mut field) = (serde_json::Deserializer::from_str(json), String::new());
-    let compared = Expected { value: expected, field: Some(&mut field) }.deserialize(&mut parser);
+    let compared =
+        ExpectedJson { value: expected, field: Some(&mut field) }.deserialize(&mut parser);
     compared.and_then(|()| parser.end()).map_err(|_| field)
 }
 
-struct Expected<'a> {
+struct ExpectedJson<'a> {
     value: &'a Value,
     /// Receives the name of the field that differs.
     field: Option<&'a mut String>,
 }
 
-impl<'a> Expected<'a> {
+impl<'a> ExpectedJson<'a> {
     fn inner(value: &'a Value) -> Self {
         Self { value, field: None }
     }
@@ -37,7 +38,7 @@ impl<'a> Expected<'a> {
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Expected<'_> {
+impl<'de> DeserializeSeed<'de> for ExpectedJson<'_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<(), D::Error> {
@@ -52,7 +53,7 @@ impl<'de> DeserializeSeed<'de> for Expected<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Expected<'_> {
+impl<'de> Visitor<'de> for ExpectedJson<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -66,7 +67,8 @@ impl<'de> Visitor<'de> for Expected<'_> {
     /// The parser refuses any items that are left over.
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
         let mut expected = self.value.as_array().into_iter().flatten();
-        expected.try_for_each(|it| require(items.next_element_seed(Expected::inner(it))?.is_some()))
+        expected
+            .try_for_each(|it| require(items.next_element_seed(ExpectedJson::inner(it))?.is_some()))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<(), A::Error> {
@@ -74,7 +76,7 @@ impl<'de> Visitor<'de> for Expected<'_> {
         let mut missing = BTreeSet::from_iter(names.map(String::as_str));
         while let Some(name) = fields.next_key::<String>()? {
             if !missing.remove(name.as_str())
-                || fields.next_value_seed(Expected::inner(&self.value[&name])).is_err()
+                || fields.next_value_seed(ExpectedJson::inner(&self.value[&name])).is_err()
             {
                 return self.differs_in(&name);
             }

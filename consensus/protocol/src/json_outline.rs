@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 /// One value within a JSON text.
 #[derive(Clone, Debug)]
-pub struct Part<'a> {
+pub struct JsonPart<'a> {
     text: &'a str,
     /// All arrays and objects of the whole text, in the order in which they begin.
     containers: Arc<Vec<Container>>,
@@ -23,7 +23,7 @@ struct Container {
     next: usize,
 }
 
-impl<'a> Part<'a> {
+impl<'a> JsonPart<'a> {
     /// The outermost value.
     #[must_use]
     pub fn of(json: &'a RawValue) -> Self {
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
     use crate::json_fields::of_object;
 
-    fn splits_as_serde_does(part: &Part<'_>) {
+    fn splits_as_serde_does(part: &JsonPart<'_>) {
         let items = serde_json::from_str::<Vec<&RawValue>>(part.text()).ok();
         assert_eq!(
             part.items().map(|it| Vec::from_iter(it.map(|it| it.text()))),
@@ -138,14 +138,14 @@ mod tests {
             }
         }
         for json in values {
-            splits_as_serde_does(&Part::of(serde_json::from_str(&json).unwrap()));
+            splits_as_serde_does(&JsonPart::of(serde_json::from_str(&json).unwrap()));
         }
     }
 
     #[test]
     fn a_million_levels_need_no_stack_and_no_second_reading() {
         let json = "[".repeat(1_000_000) + &"]".repeat(1_000_000);
-        let root = Part::of(serde_json::from_str(&json).unwrap());
+        let root = JsonPart::of(serde_json::from_str(&json).unwrap());
         let levels = std::iter::successors(Some(root), |it| it.items()?.next());
         assert_eq!(levels.count(), 1_000_000);
     }

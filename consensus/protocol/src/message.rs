@@ -54,7 +54,7 @@ pub struct Configure {
 
 /// A change in a batch that can end the epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Change {
+pub enum BatchChange {
     /// A replica that lost its journal comes back.
     Rejoin(Signed<Rejoin>),
     /// The cluster moves to a higher version.
@@ -63,7 +63,7 @@ pub enum Change {
     Configure(Configure),
 }
 
-impl Change {
+impl BatchChange {
     /// Returns the membership that follows this change if it takes effect under `current`.
     ///
     /// | change    | the first primary                                                                        |
@@ -77,14 +77,14 @@ impl Change {
         let first = usize::try_from(current.first).ok()?.checked_rem(count)?;
         let from = |start: usize| current.members.iter().cycle().skip(start).take(count);
         let (members, leader) = match self {
-            Change::Rejoin(rejoin) => {
+            BatchChange::Rejoin(rejoin) => {
                 let index = current.ids().position(|id| id == rejoin.value.replica)?;
                 (&current.members, from(index + 1).next()?)
             }
-            Change::Version(switch) => {
+            BatchChange::Version(switch) => {
                 (&current.members, from(first).find(|it| switch.has_consent_of(it.id))?)
             }
-            Change::Configure(Configure { members, .. }) => {
+            BatchChange::Configure(Configure { members, .. }) => {
                 (members, from(first + 1).find(|it| members.contains(it)).or(members.first())?)
             }
         };
@@ -97,7 +97,7 @@ impl Change {
 struct BatchBody {
     timestamp: Timestamp,
     checkpoint: bool,
-    change: Option<Change>,
+    change: Option<BatchChange>,
     requests: Vec<Arc<SignedRequest>>,
 }
 
@@ -112,7 +112,7 @@ pub struct Batch {
     /// Asks for a checkpoint after this batch.
     pub checkpoint: bool,
     /// A change that may end the epoch; execution decides whether it does.
-    pub change: Option<Change>,
+    pub change: Option<BatchChange>,
     /// In the order they execute.
     pub requests: Vec<Arc<SignedRequest>>,
     bytes: Vec<u8>,
@@ -125,7 +125,7 @@ impl Batch {
     pub fn new(
         timestamp: Timestamp,
         checkpoint: bool,
-        change: Option<Change>,
+        change: Option<BatchChange>,
         requests: Vec<Arc<SignedRequest>>,
     ) -> Self {
         let body = BatchBody { timestamp, checkpoint, change, requests };

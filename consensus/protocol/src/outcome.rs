@@ -1,4 +1,4 @@
-//! The results of execution as clients get them: [`Outcome`] for an ordered request, [`Found`] for a read that is not
+//! The results of execution as clients get them: [`Outcome`] for an ordered request, [`ReadOutcome`] for a read that is not
 //! ordered.
 
 use crate::types::{ReplicaId, RequestNumber, Sequence, SessionId, Timestamp};
@@ -108,7 +108,7 @@ pub enum Refusal {
 
 /// The result of a read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Found {
+pub enum ReadOutcome {
     /// The state machine's answer.
     State(State),
     /// This replica cannot answer now. The client asks the leader instead, or any replica if no leader is named.

@@ -41,12 +41,12 @@ pub struct Learner {
     /// Its id, key and addresses.
     pub member: Member,
     /// How it gets a vote, if ever.
-    pub stage: Stage,
+    pub stage: LearnerStage,
 }
 
 /// The stage of a [`Learner`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Stage {
+pub enum LearnerStage {
     /// It fetches the ledger, and reports when it is ready to vote.
     CatchingUp,
     /// It is ready, and its promotion waits to be ordered.

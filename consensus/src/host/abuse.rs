@@ -15,7 +15,7 @@ use conclave_crypto::PublicKey;
 use conclave_engines::engine::Reject;
 use conclave_protocol::allowance::Allowance;
 use conclave_protocol::frames::read_wire::Question;
-use conclave_protocol::outcome::Found;
+use conclave_protocol::outcome::ReadOutcome;
 use conclave_protocol::types::ReplicaId;
 use std::collections::BTreeMap;
 use std::ops::{Add, Sub};
@@ -71,10 +71,10 @@ impl Offence {
 
     /// The charge for a read that ran without being ordered.
     #[must_use]
-    pub fn of_read(question: &Question, found: &Found) -> Self {
+    pub fn of_read(question: &Question, found: &ReadOutcome) -> Self {
         let result = match found {
-            Found::State(state) => state.answer.len(),
-            Found::Elsewhere { .. } | Found::NotReadOnly => 0,
+            ReadOutcome::State(state) => state.answer.len(),
+            ReadOutcome::Elsewhere { .. } | ReadOutcome::NotReadOnly => 0,
         };
         Self::Read { operations: question.operations.len(), result }
     }

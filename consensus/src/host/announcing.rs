@@ -22,9 +22,9 @@ pub struct Announce<C> {
 }
 
 /// Shared by the thread that receives frames and the ledger's owner.
-pub(super) struct Announcer<C>(Mutex<State<C>>);
+pub(super) struct Announcer<C>(Mutex<EpochAnnouncerState<C>>);
 
-struct State<C> {
+struct EpochAnnouncerState<C> {
     /// `None` until the ledger's owner has begun.
     current: Option<(Epoch, Arc<Configuration>)>,
     /// The last epoch that was announced with the end of the one before it.
@@ -34,7 +34,11 @@ struct State<C> {
 
 impl<C: Copy + Ord> Announcer<C> {
     pub(super) fn new() -> Self {
-        Self(Mutex::new(State { current: None, announced: None, followers: BTreeSet::new() }))
+        Self(Mutex::new(EpochAnnouncerState {
+            current: None,
+            announced: None,
+            followers: BTreeSet::new(),
+        }))
     }
 
     /// The configuration at the ledger's tip.

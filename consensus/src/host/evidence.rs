@@ -21,7 +21,7 @@ const EPOCH_ENDS_MAX: usize = 64;
 
 /// The result of [`EvidenceKeeper::examine`].
 #[derive(Debug)]
-pub enum Examined {
+pub enum ExaminedEvidence {
     /// The fault is new. Write its file first and then call [`EvidenceKeeper::keep`], because a fault that has its row
     /// is never new again.
     New(NewFault),
@@ -74,16 +74,16 @@ impl<S: Storage> EvidenceKeeper<S> {
         &mut self,
         evidence: Evidence,
         held: &[Accusation],
-    ) -> Result<Examined, StorageError> {
+    ) -> Result<ExaminedEvidence, StorageError> {
         let Evidence { culprit, epoch, kind, .. } = evidence;
         self.learn_epochs()?;
         let cluster = self.chain.cluster();
         #[expect(clippy::disallowed_methods, reason = "evidence accuses a key, and has no header")]
         let members = self.chain.members_of(epoch);
-        let Some(key) = members.key(culprit) else { return Ok(Examined::Ignored) };
+        let Some(key) = members.key(culprit) else { return Ok(ExaminedEvidence::Ignored) };
         let subject = match evidence.verify(&cluster, key) {
             Ok(subject) => subject,
-            Err(error) => return Ok(Examined::Unproven(error.to_string())),
+            Err(error) => return Ok(ExaminedEvidence::Unproven(error.to_string())),
         };
         let (accusation, row) = (Accusation::of(&evidence, subject), evidence.name(&subject));
         let alike = held.iter().filter(|it| (it.culprit, it.kind) == (culprit, kind));
@@ -91,14 +91,14 @@ impl<S: Storage> EvidenceKeeper<S> {
             || alike.count() >= KEPT_MAX
             || self.storage.get(Table::Evidence, row.as_bytes())?.is_some()
         {
-            return Ok(Examined::Ignored);
+            return Ok(ExaminedEvidence::Ignored);
         }
         let epochs = self.chain.links_before(epoch).to_vec();
         let file = EvidenceFile { cluster, evidence, epochs }.to_bytes();
         if file.len() > EVIDENCE_BYTES_MAX {
-            return Ok(Examined::TooLarge(file.len()));
+            return Ok(ExaminedEvidence::TooLarge(file.len()));
         }
-        Ok(Examined::New(NewFault { accusation, file, row }))
+        Ok(ExaminedEvidence::New(NewFault { accusation, file, row }))
     }
 
     /// Stores the row of a fault, synced, and returns its accusation.

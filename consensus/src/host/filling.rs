@@ -33,7 +33,7 @@ pub(super) enum Filled {
 }
 
 /// Asks peers for the missing blocks, and checks the certificates of those that arrive.
-pub(super) struct Filling<S> {
+pub(super) struct GapFiller<S> {
     ledger: LedgerHandle<S>,
     /// The members of the first epoch.
     genesis: Membership,
@@ -49,7 +49,7 @@ pub(super) struct Filling<S> {
     is_idle: bool,
 }
 
-impl<S: Storage> Filling<S> {
+impl<S: Storage> GapFiller<S> {
     pub(super) fn new(
         ledger: LedgerHandle<S>,
         genesis: Membership,

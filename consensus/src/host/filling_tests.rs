@@ -14,8 +14,8 @@ fn answer(question: &TransferMessage, ledger: &Reader) -> TransferMessage {
     serve_blocks(ledger, id, at, offset).unwrap().0
 }
 
-fn filling(ledger: &Reader, check: CertificateCheck) -> Filling<MemoryStorage> {
-    let mut filling = Filling::new(ledger.clone(), genesis().membership, check);
+fn filling(ledger: &Reader, check: CertificateCheck) -> GapFiller<MemoryStorage> {
+    let mut filling = GapFiller::new(ledger.clone(), genesis().membership, check);
     (0..3).for_each(|peer| filling.add_peer(ReplicaId(peer)));
     filling
 }

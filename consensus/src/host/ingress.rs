@@ -4,10 +4,10 @@
 use super::abuse::Offence;
 use super::announcing::{Announce, Announcer};
 use super::recent::{Arrival, RecentRequests};
-use super::routes::{Routes, Wanted};
+use super::routes::{Routes, WantedAnswers};
 use super::seal_announcing::SealAnnouncer;
 use super::{LedgerTask, Recorded};
-use crate::server::reads::{Read, Reads};
+use crate::server::reads::{QueuedRead, Reads};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
 use conclave_ledger::executor::{Executed, Executor};
@@ -49,7 +49,7 @@ pub enum IngressOutput<C> {
     /// Give this task to the ledger's owner.
     Ledger(LedgerTask),
     /// Too many reads wait: refer the client to another replica.
-    Elsewhere(Read<C>),
+    Elsewhere(QueuedRead<C>),
     /// Answer with the replica's status and this token.
     Status(u64),
     /// Answer with the ends of epochs from this one on, in an [`epoch_wire::ends_frame`].
@@ -156,7 +156,7 @@ impl<C: Copy + Ord> IngressHost<C> {
             });
         let handled = if read_wire::is_in(frame) {
             read_wire::decode(frame, limit)
-                .map(|question| (self.on_read(Read { connection, client, question }), None))
+                .map(|question| (self.on_read(QueuedRead { connection, client, question }), None))
         } else {
             wire::decode(frame, limit).map(|frame| self.on_frame(connection, client, frame))
         };
@@ -195,7 +195,7 @@ impl<C: Copy + Ord> IngressHost<C> {
         let is_disputed = executor.is_disputed() && !mistake!("disputed-replica-attests");
         let keys = if is_disputed { &[] } else { block.keys.as_slice() };
         let wanted = self.routes.wanted(keys.iter()).into_iter();
-        wanted.flat_map(|(connection, Wanted { positions, signatures })| {
+        wanted.flat_map(|(connection, WantedAnswers { positions, signatures })| {
             let replies = if signatures {
                 executor.replies(block, &positions)
             } else {
@@ -285,7 +285,7 @@ impl<C: Copy + Ord> IngressHost<C> {
         }
     }
 
-    fn on_read(&self, read: Read<C>) -> IngressOutput<C> {
+    fn on_read(&self, read: QueuedRead<C>) -> IngressOutput<C> {
         match (read.question.consistency, self.reads.ask(read)) {
             (Consistency::Linearizable, Ok(token)) => IngressOutput::AskEngine(token),
             // These run at any height. The ledger's owner checks whether this replica holds the lease.

@@ -3,7 +3,7 @@
 use conclave_crypto::digest::Digest;
 use conclave_engines::byzantine;
 use conclave_engines::engine::{JournalKey, Record};
-use conclave_engines::journaled::{Journaled, JournaledBatch, Standing};
+use conclave_engines::journaled::{BatchStanding, Journaled, JournaledBatch};
 use conclave_engines::pbft::Pbft;
 use conclave_engines::raft::Raft;
 use conclave_engines::tendermint::Tendermint;
@@ -53,16 +53,15 @@ pub fn verify_journaled(
     let JournaledBatch { committed, standing } = journaled;
     let Committed { sequence, batch, proof, .. } = committed;
     match (protocol, standing) {
-        (EngineKind::Pbft, Standing::Accepted(_)) => {
+        (EngineKind::Pbft, BatchStanding::Accepted(_)) => {
             verify_prepared_certificate(cluster, membership, proof, *sequence, &batch.digest())
                 .map_err(|error| error.to_string())
         }
-        (EngineKind::Tendermint, Standing::Accepted(_)) => {
+        (EngineKind::Tendermint, BatchStanding::Accepted(_)) => {
             verify_polka(cluster, membership, proof, *sequence, &batch.digest())
                 .map_err(|error| error.to_string())
         }
-        (EngineKind::Pbft | EngineKind::Tendermint, Standing::Decided) | (EngineKind::Raft, _) => {
-            protocol.verify_certificate(cluster, membership, committed)
-        }
+        (EngineKind::Pbft | EngineKind::Tendermint, BatchStanding::Decided)
+        | (EngineKind::Raft, _) => protocol.verify_certificate(cluster, membership, committed),
     }
 }

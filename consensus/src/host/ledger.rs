@@ -5,8 +5,8 @@ use super::leases::{LeaseNews, LeaseTimers};
 use super::ledger_task::LedgerTask;
 use super::pages::{self, Paging};
 use super::{Offence, ReplicaEvent, TransferTask};
-use crate::server::read_parts::Part;
-use crate::server::reads::{Read, Reads};
+use crate::server::read_parts::PartialReply;
+use crate::server::reads::{QueuedRead, Reads};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
 use conclave_crypto::{mistake, reached};
@@ -22,7 +22,7 @@ use conclave_protocol::decision::{Checkpointed, Committed};
 use conclave_protocol::frames::read_batch::ReadBatch;
 use conclave_protocol::frames::read_wire::Consistency;
 use conclave_protocol::message::{CheckpointCertificate, EpochEnd, SignedRequest};
-use conclave_protocol::outcome::Found;
+use conclave_protocol::outcome::ReadOutcome;
 use conclave_protocol::roster::Roster;
 use conclave_protocol::table::StorageError;
 use conclave_protocol::transfer_target::TransferTarget;
@@ -99,7 +99,7 @@ pub enum LedgerOutput<C> {
     /// Give this task to the transfer.
     Transfer(TransferTask),
     /// This replica cannot answer this read: refer the client to another one.
-    Elsewhere(Read<C>),
+    Elsewhere(QueuedRead<C>),
 }
 
 /// The facts that decide whether a replica may answer reads at this moment.
@@ -115,13 +115,13 @@ pub struct ReadPermission {
 #[derive(Debug)]
 pub enum ReadOutput<C> {
     /// Send this answer.
-    Found(Read<C>, Found),
+    Found(QueuedRead<C>, ReadOutcome),
     /// Send this answer to a batch of reads, or to a part of one.
     Batch {
         /// The question that is answered.
-        read: Read<C>,
+        read: QueuedRead<C>,
         /// The answer.
-        found: Found,
+        found: ReadOutcome,
         /// The number of reads that ran.
         reads: usize,
         /// The charge for them.
@@ -132,7 +132,7 @@ pub enum ReadOutput<C> {
     /// Ask the replica by [`Input::Read`] from which height on the read may run.
     Ask(ReadToken),
     /// This replica cannot answer the read: refer the client to another one.
-    Elsewhere(Read<C>),
+    Elsewhere(QueuedRead<C>),
 }
 
 /// The ledger's record of a request that was sent before.
@@ -533,16 +533,17 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
     }
 
     /// Runs the first reads of a batch. The rest waits behind the reads that are due.
-    fn read_batch(&self, mut read: Read<C>) -> Result<ReadOutput<C>, StorageError>
+    fn read_batch(&self, mut read: QueuedRead<C>) -> Result<ReadOutput<C>, StorageError>
     where
         C: Clone,
     {
-        let Part { found, reads, bytes, fuel, split } =
-            Part::run(&self.executor, &read.client, &read.question)?;
+        let PartialReply { found, reads, bytes, fuel, split } =
+            PartialReply::run(&self.executor, &read.client, &read.question)?;
         let charge = Offence::Read { operations: read.question.operations.len(), result: bytes };
         if let Some((answered, question)) = split {
             read.question = answered;
-            let rest = Read { connection: read.connection.clone(), client: read.client, question };
+            let rest =
+                QueuedRead { connection: read.connection.clone(), client: read.client, question };
             // If too many reads wait the rest is dropped, and its client asks other replicas.
             if let Ok(token) = self.reads.ask(rest) {
                 self.reads.ready(token, self.executor.height());

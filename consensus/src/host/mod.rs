@@ -41,7 +41,7 @@ mod transfer;
 pub use abuse::{Debts, Offence};
 pub use announcing::Announce;
 pub use background::{BackgroundHost, BackgroundTask};
-pub use evidence::{EvidenceKeeper, Examined, NewFault};
+pub use evidence::{EvidenceKeeper, ExaminedEvidence, NewFault};
 pub use feeds::{FeedHost, FeedLinks, RecentChanges, feed_request};
 pub use filling::CertificateCheck;
 pub use ingress::{IngressHost, IngressOutput, queue_full};

@@ -11,7 +11,7 @@ use conclave_protocol::join::Join;
 use conclave_protocol::membership::Member;
 use conclave_protocol::message::{Request, RequestBody, SignedRequest};
 use conclave_protocol::quorum::Faults;
-use conclave_protocol::roster::{Roster, Stage};
+use conclave_protocol::roster::{LearnerStage, Roster};
 use conclave_protocol::rules::Rules;
 use conclave_protocol::types::{ReplicaId, RequestNumber, SessionId, Timestamp};
 use conclave_protocol::version::ClusterVersion;
@@ -102,7 +102,8 @@ impl Notices {
         {
             return Some(Notice::Owner { number: *number, owner: Box::new(owner.clone()) });
         }
-        let catches_up = roster.learner(self.id).is_some_and(|it| it.stage == Stage::CatchingUp);
+        let catches_up =
+            roster.learner(self.id).is_some_and(|it| it.stage == LearnerStage::CatchingUp);
         (catches_up && may_vote).then_some(Notice::Ready)
     }
 }

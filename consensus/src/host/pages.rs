@@ -2,8 +2,8 @@
 //! away as a [`Scan`], because blocks must not wait for a long range or for many changes to be undone.
 
 use super::Offence;
-use crate::server::page_server::{self, Work};
-use crate::server::reads::Read;
+use crate::server::page_server::{self, ReadWork};
+use crate::server::reads::QueuedRead;
 use conclave_crypto::digest::Digest;
 use conclave_ledger::executor::Executor;
 use conclave_ledger::state_machine::StateMachine;
@@ -11,22 +11,22 @@ use conclave_ledger::storage::{Snapshot, Storage};
 use conclave_protocol::authorize;
 use conclave_protocol::frames::page_wire::{PageBatch, PageQuery, PageReply, PageResult, Tip};
 use conclave_protocol::frames::read_wire::Question;
-use conclave_protocol::outcome::{Found, State};
+use conclave_protocol::outcome::{ReadOutcome, State};
 use conclave_protocol::table::StorageError;
 use conclave_protocol::types::Timestamp;
 use std::fmt;
 use std::sync::Arc;
 
-/// The [`Work`] that the ledger's owner spends on one batch: about a millisecond.
+/// The [`ReadWork`] that the ledger's owner spends on one batch: about a millisecond.
 const SHORT_WORK: usize = 128 << 10;
 
 /// The reply to some queries of a batch.
 #[derive(Debug)]
 pub struct PagesServed<C> {
     /// The question for these queries alone.
-    pub read: Read<C>,
+    pub read: QueuedRead<C>,
     /// The reply.
-    pub found: Found,
+    pub found: ReadOutcome,
     /// The number of queries.
     pub queries: usize,
     /// The charge for them.
@@ -45,7 +45,7 @@ pub struct Scan<C> {
 /// The parts of a reply that all queries of a batch share.
 struct Replier<C> {
     /// Its question has the token of the next part, and no operations.
-    read: Read<C>,
+    read: QueuedRead<C>,
     digests: bool,
     members: Digest,
     tip: Tip,
@@ -55,7 +55,7 @@ struct Replier<C> {
 /// The batch that a read holds, if this ledger may serve it. Otherwise [`Executor::read`] has the refusal.
 pub(super) fn batch_in<S: Storage, M: StateMachine, C>(
     executor: &Executor<S, M>,
-    read: &Read<C>,
+    read: &QueuedRead<C>,
 ) -> Option<PageBatch> {
     let batch = PageBatch::decode(&read.question.operations)?;
     let sender = executor.registry().sender(&read.client)?;
@@ -68,7 +68,7 @@ pub type Paging<C> = (Option<PagesServed<C>>, Option<Scan<C>>);
 /// Runs the short queries of a batch at the ledger's tip.
 pub(super) fn serve<S: Storage, M: StateMachine, C: Clone>(
     executor: &Executor<S, M>,
-    mut read: Read<C>,
+    mut read: QueuedRead<C>,
     PageBatch { digests, queries }: PageBatch,
 ) -> Result<Paging<C>, StorageError> {
     let (revision, compacted) =
@@ -78,7 +78,7 @@ pub(super) fn serve<S: Storage, M: StateMachine, C: Clone>(
     let members = executor.configuration().members_digest;
     let mut replier = Replier { read, digests, members, tip, timestamp: executor.timestamp() };
     let ledger = executor.reader();
-    let (mut short, mut long, mut work) = (Vec::new(), Vec::new(), Work::up_to(SHORT_WORK));
+    let (mut short, mut long, mut work) = (Vec::new(), Vec::new(), ReadWork::up_to(SHORT_WORK));
     for query in queries {
         match page_server::serve((ledger.storage(), tip), &query.1, digests, &mut work)? {
             Some(result) => short.push((query, result)),
@@ -96,7 +96,7 @@ pub(super) fn serve<S: Storage, M: StateMachine, C: Clone>(
 impl<C: Clone> Scan<C> {
     /// The read whose queries these are.
     #[must_use]
-    pub fn read(&self) -> &Read<C> {
+    pub fn read(&self) -> &QueuedRead<C> {
         &self.replier.read
     }
 
@@ -112,7 +112,7 @@ impl<C: Clone> Scan<C> {
     /// When the storage fails.
     pub fn step(mut self) -> Result<Paging<C>, StorageError> {
         let Some(query) = self.queries.pop() else { return Ok((None, None)) };
-        let mut work = Work::up_to(usize::MAX);
+        let mut work = ReadWork::up_to(usize::MAX);
         let Replier { tip, digests, .. } = self.replier;
         let result = page_server::serve((&*self.state, tip), &query.1, digests, &mut work)?;
         let work_bytes = work.bytes.saturating_add(std::mem::take(&mut self.unpaid));
@@ -144,7 +144,7 @@ impl<C: Clone> Replier<C> {
         let answer = PageReply { members: self.members, tip: self.tip, results }.encode();
         let state = State { height: self.tip.height, timestamp: self.timestamp, answer };
         let (connection, client) = (self.read.connection.clone(), self.read.client);
-        let read = Read { connection, client, question };
-        PagesServed { read, found: Found::State(state), queries: count, charge }
+        let read = QueuedRead { connection, client, question };
+        PagesServed { read, found: ReadOutcome::State(state), queries: count, charge }
     }
 }

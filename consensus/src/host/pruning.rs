@@ -65,7 +65,7 @@ pub enum SnapshotOutcome {
 
 /// The states that a replica serves, and its chances to fill in older blocks.
 #[derive(Clone, Copy)]
-pub(super) struct Served<'a> {
+pub(super) struct ServedStates<'a> {
     pub(super) newest: &'a (TransferTarget, StateAt),
     /// The height of the oldest state that is still served to some peer.
     pub(super) oldest: Sequence,
@@ -126,7 +126,7 @@ impl<S: Storage> Pruner<S> {
     /// Does a bounded piece of work, if one is due.
     pub(super) fn tick(
         &mut self,
-        served: Served<'_>,
+        served: ServedStates<'_>,
         now_ms: u64,
     ) -> Result<Option<Pruning>, StorageError> {
         if now_ms < self.due_ms {
@@ -154,12 +154,16 @@ impl<S: Storage> Pruner<S> {
     }
 
     /// Whether this ledger is to have all blocks from the first on, so that it needs a snapshot only for a while.
-    fn is_filling_all(&self, served: Served<'_>) -> Result<bool, StorageError> {
+    fn is_filling_all(&self, served: ServedStates<'_>) -> Result<bool, StorageError> {
         Ok(self.retention.is_none() && !served.is_unfilled && self.ledger.floor()? == Sequence(1))
     }
 
     /// Moves the floor if it can move. Otherwise begins a snapshot if one is due.
-    fn look(&mut self, served: Served<'_>, now_ms: u64) -> Result<Option<Pruning>, StorageError> {
+    fn look(
+        &mut self,
+        served: ServedStates<'_>,
+        now_ms: u64,
+    ) -> Result<Option<Pruning>, StorageError> {
         let (own, lowest) = (OwnSnapshot::of(&*self.storage)?, blocks::lowest(&*self.storage)?);
         let (newest, state) = served.newest;
         if self.is_filling_all(served)? {
@@ -225,7 +229,7 @@ impl<S: Storage> Pruner<S> {
     /// The height to which the floor moves now, if it moves. `saved` is the height of the snapshot.
     fn next_floor(
         &self,
-        served: Served<'_>,
+        served: ServedStates<'_>,
         lowest: Sequence,
         young: Sequence,
         saved: Sequence,
@@ -246,7 +250,7 @@ impl<S: Storage> Pruner<S> {
     }
 
     /// The heights of the snapshot and of the oldest state that is served. A peer needs the blocks above both.
-    fn kept_states(served: &Served<'_>, saved: Sequence) -> (Sequence, Sequence) {
+    fn kept_states(served: &ServedStates<'_>, saved: Sequence) -> (Sequence, Sequence) {
         if mistake!("pruned-above-snapshot") {
             return (served.newest.0.height(), served.oldest);
         }

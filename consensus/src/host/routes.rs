@@ -41,7 +41,7 @@ struct Connection {
 
 /// The answers of a block that a connection wants, and how.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Wanted {
+pub(super) struct WantedAnswers {
     /// The positions of these answers in the block.
     pub(super) positions: Vec<usize>,
     /// Whether the answers have to be signed.
@@ -144,9 +144,9 @@ impl<C: Copy + Ord> Routes<C> {
     pub(super) fn wanted<'a>(
         &self,
         keys: impl Iterator<Item = &'a RequestKey>,
-    ) -> BTreeMap<C, Wanted> {
+    ) -> BTreeMap<C, WantedAnswers> {
         let table = self.lock();
-        let mut wanted: BTreeMap<C, Wanted> = BTreeMap::new();
+        let mut wanted: BTreeMap<C, WantedAnswers> = BTreeMap::new();
         for (position, key) in keys.enumerate() {
             let connections = if key.session == SessionId(0) {
                 table.clients.get(&key.client)
@@ -233,14 +233,15 @@ mod tests {
         routes.attach(3, SessionId(7));
         let keys = [key(1, 7), key(2, 7), key(1, 0), key(1, 8)];
         let wanted = routes.wanted(keys.iter());
-        let signed = |positions: &[usize]| Wanted { positions: positions.into(), signatures: true };
+        let signed =
+            |positions: &[usize]| WantedAnswers { positions: positions.into(), signatures: true };
         assert_eq!(wanted[&1], signed(&[0, 2]));
         assert_eq!(wanted[&2], signed(&[2]));
         assert_eq!(wanted[&3], signed(&[1]));
         routes.attach(1, SessionId(8));
         routes.detach(1, SessionId(7));
         routes.skip_signatures(1);
-        let unsigned = Wanted { positions: vec![2, 3], signatures: false };
+        let unsigned = WantedAnswers { positions: vec![2, 3], signatures: false };
         assert_eq!(routes.wanted(keys.iter())[&1], unsigned);
         assert!(
             routes.wanted(keys.iter())[&2].signatures,

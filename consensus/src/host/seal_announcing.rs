@@ -12,9 +12,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Shared by the thread that accepts connections and the ledger's owner.
-pub(super) struct SealAnnouncer<C>(Mutex<State<C>>);
+pub(super) struct SealAnnouncer<C>(Mutex<SealAnnouncerState<C>>);
 
-struct State<C> {
+struct SealAnnouncerState<C> {
     /// `None` while this replica cannot vouch for its ledger.
     current: Option<SealAnnouncement>,
     /// Each connection, and whether it has the capability `InForce`.
@@ -23,7 +23,7 @@ struct State<C> {
 
 impl<C: Copy + Ord> SealAnnouncer<C> {
     pub(super) fn new() -> Self {
-        Self(Mutex::new(State { current: None, followers: BTreeMap::new() }))
+        Self(Mutex::new(SealAnnouncerState { current: None, followers: BTreeMap::new() }))
     }
 
     /// Announces later changes to this connection, and returns the frame that announces the present list.

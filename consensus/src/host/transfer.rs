@@ -8,8 +8,8 @@
 //! This host knows which states peers still read, so it also drives the pruning of blocks.
 
 use super::LedgerTask;
-use super::filling::{CertificateCheck, Filled, Filling};
-use super::pruning::{Pruner, Pruning, Served, SnapshotOutcome, state_bytes};
+use super::filling::{CertificateCheck, Filled, GapFiller};
+use super::pruning::{Pruner, Pruning, ServedStates, SnapshotOutcome, state_bytes};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::reached;
 use conclave_ledger::blocks::{LedgerHandle, StateAt};
@@ -17,7 +17,7 @@ use conclave_ledger::prune_gate::PruneGate;
 use conclave_ledger::staging::FetchNumber;
 use conclave_ledger::state_sync::proven_epochs::ProvenEpochs;
 use conclave_ledger::state_sync::{
-    Blame, FetchAction, Fetched, Progress, Serving, StateFetch, TransferMessage,
+    Blame, FetchAction, Fetched, Serving, StateFetch, SyncProgress, TransferMessage,
 };
 use conclave_ledger::storage::{Durability, Storage};
 use conclave_protocol::epoch_chain::{ChainError, MemberKeys};
@@ -106,7 +106,7 @@ pub enum TransferNote {
         /// Its height.
         height: Sequence,
         /// The rows and bytes that were transferred.
-        progress: Progress,
+        progress: SyncProgress,
         /// The smallest row of the fetched state that this replica's state lacked or had with another value.
         difference: Option<(Table, Vec<u8>)>,
     },
@@ -138,7 +138,7 @@ pub struct TransferHost<S> {
     peers: BTreeSet<ReplicaId>,
     serving: Serving<S>,
     fetch: StateFetch,
-    filling: Filling<S>,
+    filling: GapFiller<S>,
     /// The last block that was found to be with no peer, while it is missing.
     unfilled: Option<Sequence>,
     pruner: Pruner<S>,
@@ -168,7 +168,7 @@ impl<S: Storage> TransferHost<S> {
             pruner: Pruner::new(storage.clone(), reader.clone()),
             unfilled: None,
             storage,
-            filling: Filling::new(reader, members, check),
+            filling: GapFiller::new(reader, members, check),
             actions: VecDeque::new(),
             outputs: VecDeque::new(),
         }
@@ -384,7 +384,7 @@ impl<S: Storage> TransferHost<S> {
 
     fn prune(&mut self, now_ms: u64) -> Result<(), StorageError> {
         let Some((newest, oldest)) = self.serving.states() else { return Ok(()) };
-        let served = Served { newest, oldest, is_unfilled: self.unfilled.is_some() };
+        let served = ServedStates { newest, oldest, is_unfilled: self.unfilled.is_some() };
         match self.pruner.tick(served, now_ms)? {
             Some(Pruning::Floor(floor)) => {
                 self.outputs.push_back(TransferOutput::Ledger(LedgerTask::Prune(floor)));

@@ -5,7 +5,7 @@ use conclave_ledger::memory_storage::MemoryStorage;
 use conclave_protocol::fixture::{genesis, key};
 use conclave_protocol::membership::{Member, membership_change_digest};
 use conclave_protocol::message::{
-    Batch, BlockHeader, Change, Checkpoint, CheckpointCertificate, CheckpointVote, Configure,
+    Batch, BatchChange, BlockHeader, Checkpoint, CheckpointCertificate, CheckpointVote, Configure,
 };
 use conclave_protocol::quorum::Faults;
 use conclave_protocol::types::{Epoch, Timestamp};
@@ -78,7 +78,7 @@ fn end(signers: &[u8]) -> EpochEnd {
         |id: u8| Member { id: ReplicaId(id.into()), key: key(id).public(), ..template.clone() };
     let members = (4..8).map(member).collect();
     let change =
-        Change::Configure(Configure { pending: 1, members, limits: genesis.limits.clone() });
+        BatchChange::Configure(Configure { pending: 1, members, limits: genesis.limits.clone() });
     let next = change.next(&genesis.membership).unwrap();
     let batch = Arc::new(Batch::new(Timestamp(0), false, Some(change), Vec::new()));
     let membership = membership_change_digest(&genesis.membership.digest(), &next.members);

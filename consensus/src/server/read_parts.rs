@@ -5,7 +5,7 @@ use conclave_ledger::state_machine::StateMachine;
 use conclave_ledger::storage::Storage;
 use conclave_protocol::frames::read_batch::{ReadBatch, ReadResult, Results};
 use conclave_protocol::frames::read_wire::Question;
-use conclave_protocol::outcome::{Found, State};
+use conclave_protocol::outcome::{ReadOutcome, State};
 use conclave_protocol::table::StorageError;
 use conclave_protocol::types::ClientId;
 use conclave_protocol::wire;
@@ -18,9 +18,9 @@ const PART_FUEL: u64 = 1_000_000;
 
 /// The reply to the first reads of a batch.
 #[derive(Debug)]
-pub struct Part {
+pub struct PartialReply {
     /// The reply. One read that cannot run refuses the whole batch.
-    pub found: Found,
+    pub found: ReadOutcome,
     /// The number of reads that it answers.
     pub reads: usize,
     /// The bytes of the results that were read, even if the reply has only their digests.
@@ -31,7 +31,7 @@ pub struct Part {
     pub split: Option<(Question, Question)>,
 }
 
-impl Part {
+impl PartialReply {
     /// Runs the first reads of a client's batch at the ledger's tip.
     ///
     /// # Errors
@@ -43,14 +43,14 @@ impl Part {
     ) -> Result<Self, StorageError> {
         let refusal = |found, bytes, fuel| Ok(Self { found, reads: 0, bytes, fuel, split: None });
         let Some(mut batch) = ReadBatch::decode(&question.operations) else {
-            return refusal(Found::NotReadOnly, 0, 0);
+            return refusal(ReadOutcome::NotReadOnly, 0, 0);
         };
         let (mut results, mut bytes) = (Vec::with_capacity(batch.transactions.len()), 0);
         let mut fuel = 0;
         for transaction in &batch.transactions {
             let result = match executor.read_metered(client, transaction, &mut fuel)? {
-                Found::State(state) => state.answer,
-                found @ (Found::Elsewhere { .. } | Found::NotReadOnly) => {
+                ReadOutcome::State(state) => state.answer,
+                found @ (ReadOutcome::Elsewhere { .. } | ReadOutcome::NotReadOnly) => {
                     return refusal(found, bytes, fuel);
                 }
             };
@@ -71,6 +71,6 @@ impl Part {
         let members = executor.configuration().members_digest;
         let answer = wire::encode(&Results { epoch, members, results });
         let state = State { height: executor.height(), timestamp: executor.timestamp(), answer };
-        Ok(Self { found: Found::State(state), reads, bytes, fuel, split })
+        Ok(Self { found: ReadOutcome::State(state), reads, bytes, fuel, split })
     }
 }

@@ -17,7 +17,7 @@ const BYTES_MAX: usize = 64 << 20;
 
 /// A read that waits. `C` identifies connections.
 #[derive(Debug)]
-pub struct Read<C> {
+pub struct QueuedRead<C> {
     /// The connection on which the answer goes out.
     pub connection: C,
     /// The client that asks.
@@ -27,14 +27,14 @@ pub struct Read<C> {
 }
 
 /// The reads that wait; shared by reference.
-pub struct Reads<C>(Mutex<Waiting<C>>);
+pub struct Reads<C>(Mutex<ReadQueues<C>>);
 
-struct Waiting<C> {
+struct ReadQueues<C> {
     next: ReadToken,
     /// Reads for which the engine has not said yet from which height on they may run.
-    asked: BTreeMap<ReadToken, Read<C>>,
+    asked: BTreeMap<ReadToken, QueuedRead<C>>,
     /// Reads that wait for the ledger to reach a height.
-    due: BTreeMap<(Sequence, ReadToken), Read<C>>,
+    due: BTreeMap<(Sequence, ReadToken), QueuedRead<C>>,
     held: BTreeMap<ClientId, (usize, usize)>,
     bytes: usize,
 }
@@ -45,10 +45,10 @@ impl<C> Reads<C> {
     #[must_use]
     pub fn new(first: u64) -> Self {
         let (asked, due, held) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        Self(Mutex::new(Waiting { next: ReadToken(first), asked, due, held, bytes: 0 }))
+        Self(Mutex::new(ReadQueues { next: ReadToken(first), asked, due, held, bytes: 0 }))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Waiting<C>> {
+    fn lock(&self) -> MutexGuard<'_, ReadQueues<C>> {
         self.0.lock()
     }
 
@@ -57,7 +57,7 @@ impl<C> Reads<C> {
     ///
     /// # Errors
     /// Returns the read itself when too many wait.
-    pub fn ask(&self, read: Read<C>) -> Result<ReadToken, Read<C>> {
+    pub fn ask(&self, read: QueuedRead<C>) -> Result<ReadToken, QueuedRead<C>> {
         let waiting = &mut *self.lock();
         let bytes = read.question.operations.len();
         let held = waiting.held.entry(read.client).or_default();
@@ -86,7 +86,7 @@ impl<C> Reads<C> {
 
     /// Removes a read that this replica cannot answer, for example because it does not lead; the caller then tells the
     /// client to ask elsewhere.
-    pub fn refused(&self, token: ReadToken) -> Option<Read<C>> {
+    pub fn refused(&self, token: ReadToken) -> Option<QueuedRead<C>> {
         let waiting = &mut *self.lock();
         let read = waiting.asked.remove(&token)?;
         waiting.forget(&read);
@@ -106,7 +106,7 @@ impl<C> Reads<C> {
 
     /// As [`Self::end_turn`], for a group of clients.
     pub(crate) fn end_turn_of(&self, is_in_group: impl Fn(&ClientId) -> bool, height: Sequence) {
-        let Waiting { due, next, .. } = &mut *self.lock();
+        let ReadQueues { due, next, .. } = &mut *self.lock();
         let runnable = due.iter().take_while(|((from, _), _)| *from <= height);
         let own = runnable.filter(|(_, read)| is_in_group(&read.client)).map(|(place, _)| *place);
         for place in Vec::from_iter(own) {
@@ -119,7 +119,7 @@ impl<C> Reads<C> {
     }
 
     /// The next read that may run at this height.
-    pub fn next_at(&self, height: Sequence) -> Option<Read<C>> {
+    pub fn next_at(&self, height: Sequence) -> Option<QueuedRead<C>> {
         let waiting = &mut *self.lock();
         let due = waiting.due.first_entry().filter(|entry| entry.key().0 <= height)?;
         let read = due.remove();
@@ -128,8 +128,8 @@ impl<C> Reads<C> {
     }
 }
 
-impl<C> Waiting<C> {
-    fn forget(&mut self, read: &Read<C>) {
+impl<C> ReadQueues<C> {
+    fn forget(&mut self, read: &QueuedRead<C>) {
         let bytes = read.question.operations.len();
         self.bytes -= bytes;
         if let Some(held) = self.held.get_mut(&read.client) {
@@ -147,10 +147,10 @@ mod tests {
     use conclave_crypto::keys::PublicKey;
     use conclave_protocol::frames::read_wire::Consistency;
 
-    fn read(client: u8, token: u64, bytes: usize) -> Read<u64> {
+    fn read(client: u8, token: u64, bytes: usize) -> QueuedRead<u64> {
         let question =
             Question { token, consistency: Consistency::Linearizable, operations: vec![0; bytes] };
-        Read { connection: 1, client: PublicKey::from_bytes([client; 32]), question }
+        QueuedRead { connection: 1, client: PublicKey::from_bytes([client; 32]), question }
     }
 
     #[test]

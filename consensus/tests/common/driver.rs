@@ -1,7 +1,7 @@
 //! Every harness gives its [`ReplicaHost`] a queue of inputs and a journal in memory.
 
 use conclave_consensus::host::{ReplicaEvent, ReplicaHost, ReplicaOutput};
-use conclave_engines::durability_gate::{DurabilityGate, JournalWrite, Step, WriteNumber};
+use conclave_engines::durability_gate::{DurabilityGate, GatedStep, JournalWrite, WriteNumber};
 use conclave_engines::engine::{Effect, Engine, Input, JournalKey, Record};
 use conclave_protocol::types::{Sequence, Timestamp};
 use rand::RngExt;
@@ -27,7 +27,7 @@ impl<E: Engine> Gated<E> {
     pub fn step(
         &mut self,
         inputs: impl IntoIterator<Item = Input<E::Message>>,
-    ) -> Step<E::Message> {
+    ) -> GatedStep<E::Message> {
         self.gate.order(inputs.into_iter().flat_map(|input| self.engine.handle(input)).collect())
     }
 

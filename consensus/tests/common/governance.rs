@@ -5,7 +5,7 @@ use super::fixture::replica_key;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
 use conclave_engines::engine::Input;
-use conclave_protocol::message::{Change, Configure, SignedRequest};
+use conclave_protocol::message::{BatchChange, Configure, SignedRequest};
 use conclave_protocol::quorum::Faults;
 use conclave_protocol::roster::{Learner, Roster};
 use conclave_protocol::types::{ClientId, ReplicaId};
@@ -44,14 +44,19 @@ pub fn edit(roster: &mut Roster, request: &SignedRequest) {
 }
 
 /// Applies a switch or a pending change, and returns whether it took effect.
-pub fn reconfigure(roster: &mut Roster, change: &Change, faults: Faults, cluster: &Digest) -> bool {
+pub fn reconfigure(
+    roster: &mut Roster,
+    change: &BatchChange,
+    faults: Faults,
+    cluster: &Digest,
+) -> bool {
     let before = Arc::clone(&roster.configuration);
     let takes_effect = match change {
-        Change::Rejoin(_) => false,
-        Change::Version(switch) => {
+        BatchChange::Rejoin(_) => false,
+        BatchChange::Version(switch) => {
             switch.is_valid(before.version, &before.members, faults, cluster)
         }
-        Change::Configure(configure) => roster.pending.contains(configure),
+        BatchChange::Configure(configure) => roster.pending.contains(configure),
     };
     if takes_effect {
         roster.configuration = Arc::new(before.after(change));

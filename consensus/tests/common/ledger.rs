@@ -6,7 +6,7 @@ use conclave_protocol::decision::{Checkpointed, Committed, LedgerTip};
 use conclave_protocol::epoch_ends::EpochEnds;
 use conclave_protocol::membership::{Genesis, Membership};
 use conclave_protocol::message::{
-    BlockHeader, Change, Checkpoint, CheckpointCertificate, EpochEnd, NextEpoch,
+    BatchChange, BlockHeader, Checkpoint, CheckpointCertificate, EpochEnd, NextEpoch,
 };
 use conclave_protocol::quorum::Faults;
 use conclave_protocol::roster::Roster;
@@ -147,8 +147,8 @@ impl Ledger {
         Some(Checkpointed { height, header, state_root, next })
     }
 
-    fn takes_effect(&mut self, change: &Change) -> Option<Membership> {
-        let Change::Rejoin(rejoin) = change else {
+    fn takes_effect(&mut self, change: &BatchChange) -> Option<Membership> {
+        let BatchChange::Rejoin(rejoin) = change else {
             let accepted =
                 governance::reconfigure(&mut self.roster, change, self.faults, &self.cluster);
             return change.next(&self.membership).filter(|_| accepted);

@@ -3,10 +3,10 @@
 use super::*;
 use conclave_application::{Application, Applications, Caller, Refused, State, fuel};
 use conclave_consensus::host::{LedgerHost, LedgerNews, LedgerOutput, LedgerTask};
-use conclave_consensus::server::read_parts::Part;
+use conclave_consensus::server::read_parts::PartialReply;
 use conclave_ledger::kv::lease_records::Record;
 use conclave_ledger::storage::{Durability, Storage, TableReader, WriteBatch};
-use conclave_protocol::applications::{self, Answer, Deploy, Failure, Kind, Version};
+use conclave_protocol::applications::{self, Answer, Deploy, Failure, RequestKind, Version};
 use conclave_protocol::fixture::{ADMIN, READER, WRITER};
 use conclave_protocol::frames::read_batch::ReadBatch;
 use conclave_protocol::governance::Closing;
@@ -16,7 +16,7 @@ use conclave_protocol::kv::call::{
 };
 use conclave_protocol::kv::limits::ANSWER_BYTES_MAX;
 use conclave_protocol::kv::{self, Row, Transaction};
-use conclave_protocol::outcome::{Found, Refusal};
+use conclave_protocol::outcome::{ReadOutcome, Refusal};
 use conclave_protocol::table::Table;
 use conclave_protocol::types::Sequence;
 use conclave_protocol::wire;
@@ -130,7 +130,7 @@ impl Consortium {
     }
 
     fn call(&mut self, seed: u8, json: &str) -> Result<String, Failure> {
-        Answer::decode(&self.result(seed, request(Kind::Call, json))).unwrap().reply
+        Answer::decode(&self.result(seed, request(RequestKind::Call, json))).unwrap().reply
     }
 
     fn call_store(&mut self, call: impl Into<Call>) -> Result<call::Reply, call::CallError> {
@@ -156,7 +156,7 @@ fn reservation(application: &str, prefix: &str) -> Motion {
     Motion::ReservePrefix { application: application.to_owned(), prefix: prefix.to_owned() }
 }
 
-fn request(kind: Kind, json: &str) -> Vec<u8> {
+fn request(kind: RequestKind, json: &str) -> Vec<u8> {
     applications::Request { kind, application: "script", json }.encode()
 }
 
@@ -169,7 +169,7 @@ fn answer_of(reply: Reply) -> Answer {
 fn before_the_switch_a_call_is_a_malformed_transaction() {
     let mut cluster = Consortium::unswitched(genesis());
     let refusal = cluster.result(ADMIN, vec![0xFF; 3]);
-    assert_eq!(cluster.result(ADMIN, request(Kind::Call, "[]")), refusal);
+    assert_eq!(cluster.result(ADMIN, request(RequestKind::Call, "[]")), refusal);
 }
 
 #[test]
@@ -180,7 +180,7 @@ fn a_result_lists_the_writes_which_take_one_revision() {
     let before = cluster.ledger.revisions().unwrap().current;
     let steps =
         r#"[{"Put":["a",2]},{"Put":["a",3]},{"Delete":"b"},{"Put":["c",1]},{"Delete":"c"}]"#;
-    let call = cluster.request(WRITER, request(Kind::Call, steps));
+    let call = cluster.request(WRITER, request(RequestKind::Call, steps));
     let executed = cluster.block(None, vec![call.clone()]);
     let put = KeyChange::Put { version: 2, value: b"3".to_vec() };
     let expected = [(b"w/app/a".to_vec(), put), (b"w/app/b".to_vec(), KeyChange::Delete)];
@@ -214,7 +214,8 @@ fn a_call_that_fails_changes_nothing() {
     ] {
         assert_eq!(cluster.call(seed, &format!(r#"[{{"Put":["a",1]}},{last}]"#)), Err(failure));
     }
-    let unknown = applications::Request { kind: Kind::Call, application: "other", json: "[]" };
+    let unknown =
+        applications::Request { kind: RequestKind::Call, application: "other", json: "[]" };
     let answer = Answer::decode(&cluster.result(ADMIN, unknown.encode()));
     assert_eq!(answer, Some(Failure::Unknown.into()));
     assert_eq!((cluster.keys(), cluster.ledger.revisions()), (Vec::new(), before));
@@ -358,7 +359,7 @@ fn the_clients_of_an_organization_share_its_fuel_in_a_block() {
     let (role, prefix) = (conclave_protocol::membership::Role::Writer, b"o/".to_vec());
     let addition = Operation::AddClient { join: join(110, 1), role, prefix };
     assert_eq!(cluster.send(OWNER + 1, &addition), Reply::Done);
-    let endless = request(Kind::Call, &format!(r#"[{{"Burn":{}}}]"#, u64::MAX));
+    let endless = request(RequestKind::Call, &format!(r#"[{{"Burn":{}}}]"#, u64::MAX));
     let senders = [ADMIN, WRITER, ADMIN, WRITER, ADMIN, 110];
     let block = senders.map(|seed| cluster.request(seed, endless.clone()));
     let is_busy = |it: &Outcome| *it == Outcome::Executed(Answer::from(Failure::Busy).encode());
@@ -377,7 +378,7 @@ fn before_version_4_the_fuel_of_a_call_keeps_its_answer_below_the_cap() {
 #[test]
 fn a_storage_error_stops_the_replica_even_if_the_application_ignores_it() {
     let mut cluster = Consortium::deployed();
-    let call = cluster.request(ADMIN, request(Kind::Call, r#"[{"Peek":"a"}]"#));
+    let call = cluster.request(ADMIN, request(RequestKind::Call, r#"[{"Peek":"a"}]"#));
     let mut damage = WriteBatch::default();
     damage.put(Table::Store, *b"w/app/a", [1]);
     cluster.storage.write(damage, Durability::Buffered).unwrap();
@@ -403,8 +404,8 @@ fn a_replica_without_the_code_stops_before_the_block_that_deploys_it() {
 fn a_replica_without_the_version_in_force_halts_and_answers_no_query() {
     let mut cluster = Consortium::deployed();
     cluster.restart(conclave_application::applications![Script<2>]);
-    let found = cluster.ledger.read(&key(READER).public(), &request(Kind::Query, "0"));
-    assert_eq!(found.unwrap(), Found::Elsewhere { leader: None });
+    let found = cluster.ledger.read(&key(READER).public(), &request(RequestKind::Query, "0"));
+    assert_eq!(found.unwrap(), ReadOutcome::Elsewhere { leader: None });
     let next = cluster.committed(None, Vec::new());
     let expected = format!("block {} needs version 1 of the application script", next.sequence);
     let reads = Arc::new(conclave_consensus::server::reads::Reads::<u8>::new(0));
@@ -419,27 +420,30 @@ fn a_replica_without_the_version_in_force_halts_and_answers_no_query() {
 fn a_query_has_one_answer_ordered_or_not_and_a_call_is_never_a_read() {
     let mut cluster = Consortium::deployed();
     cluster.call(ADMIN, r#"[{"Put":["a",1]}]"#).unwrap();
-    let (reader, query) = (key(READER).public(), request(Kind::Query, "0"));
-    let Found::State(state) = cluster.ledger.read(&reader, &query).unwrap() else { panic!() };
+    let (reader, query) = (key(READER).public(), request(RequestKind::Query, "0"));
+    let ReadOutcome::State(state) = cluster.ledger.read(&reader, &query).unwrap() else { panic!() };
     assert_eq!(Answer::decode(&state.answer).unwrap().reply.unwrap(), r#"["a"]"#);
     assert_eq!(cluster.result(READER, query), state.answer);
-    let call = cluster.ledger.read(&key(ADMIN).public(), &request(Kind::Call, "[]"));
-    assert_eq!(call.unwrap(), Found::NotReadOnly);
+    let call = cluster.ledger.read(&key(ADMIN).public(), &request(RequestKind::Call, "[]"));
+    assert_eq!(call.unwrap(), ReadOutcome::NotReadOnly);
 }
 
 #[test]
 fn a_batch_of_long_queries_is_answered_in_parts_between_which_others_read() {
     use conclave_consensus::host::{ReadOutput, ReadPermission};
-    use conclave_consensus::server::reads::{Read, Reads};
+    use conclave_consensus::server::reads::{QueuedRead, Reads};
     let cluster = Consortium::deployed();
-    let long = request(Kind::Query, "5000000");
+    let long = request(RequestKind::Query, "5000000");
     let question =
         ReadBatch { digests: false, transactions: vec![Bytes::new(&long); 3] }.question(0);
-    assert_eq!(Part::run(&cluster.ledger, &key(READER).public(), &question).unwrap().reads, 1);
+    assert_eq!(
+        PartialReply::run(&cluster.ledger, &key(READER).public(), &question).unwrap().reads,
+        1
+    );
     let reads = Arc::new(Reads::new(0));
     for seed in [READER, READER, READER, WRITER] {
         let read =
-            Read { connection: seed, client: key(seed).public(), question: question.clone() };
+            QueuedRead { connection: seed, client: key(seed).public(), question: question.clone() };
         reads.ready(reads.ask(read).unwrap(), Sequence(0));
     }
     let host = LedgerHost::new(cluster.ledger, reads);

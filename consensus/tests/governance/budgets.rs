@@ -11,7 +11,7 @@ use conclave_protocol::kv::call::{self, Call, CallError, LeaseCall, LeaseId};
 use conclave_protocol::kv::limits::is_refused_by_full_block;
 use conclave_protocol::kv::{Answer, Compare, Operation, Relation, Target, Transaction};
 use conclave_protocol::membership::Role;
-use conclave_protocol::outcome::{Found, Outcome, Refusal};
+use conclave_protocol::outcome::{Outcome, ReadOutcome, Refusal};
 use conclave_protocol::table::Table;
 use conclave_protocol::wire;
 
@@ -151,8 +151,8 @@ fn a_read_that_examines_much_has_to_be_ordered() {
     cluster.upgrade();
     let read =
         |rows| cluster.ledger.read(&key(READER).public(), &comparing(rows).encode()).unwrap();
-    assert!(matches!(read(3), Found::State(_)));
-    assert_eq!(read(5), Found::NotReadOnly);
+    assert!(matches!(read(3), ReadOutcome::State(_)));
+    assert_eq!(read(5), ReadOutcome::NotReadOnly);
 }
 
 #[test]

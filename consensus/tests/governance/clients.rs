@@ -9,7 +9,7 @@ use conclave_protocol::governance::{Denial, Motion, Operation, Reply, Seating};
 use conclave_protocol::join::Join;
 use conclave_protocol::kv::{Answer, Transaction};
 use conclave_protocol::membership::Role;
-use conclave_protocol::outcome::{Found, Outcome, Refusal};
+use conclave_protocol::outcome::{Outcome, ReadOutcome, Refusal};
 use conclave_protocol::types::SessionId;
 
 const NEW: u8 = 110;
@@ -156,7 +156,7 @@ fn governance_is_read_without_a_block_and_is_never_changed_that_way() {
     let read = |operation: Operation| {
         cluster.ledger.read(&key(READER).public(), &operation.encode()).unwrap()
     };
-    let Found::State(state) = read(Operation::ListClients { after: None }) else {
+    let ReadOutcome::State(state) = read(Operation::ListClients { after: None }) else {
         panic!("no state")
     };
     let Some(Reply::Clients { clients, more: false }) = Reply::decode(&state.answer) else {
@@ -166,5 +166,5 @@ fn governance_is_read_without_a_block_and_is_never_changed_that_way() {
         clients.into_iter().map(|row| row.entry).collect::<Vec<_>>(),
         cluster.genesis.clients
     );
-    assert_eq!(read(remove(WRITER, false)), Found::NotReadOnly);
+    assert_eq!(read(remove(WRITER, false)), ReadOutcome::NotReadOnly);
 }

@@ -26,7 +26,7 @@ use conclave_protocol::governance::{
 };
 use conclave_protocol::join::{Join, Seat};
 use conclave_protocol::membership::{Genesis, Limits};
-use conclave_protocol::message::{Batch, Change, Request, RequestBody, SignedRequest};
+use conclave_protocol::message::{Batch, BatchChange, Request, RequestBody, SignedRequest};
 use conclave_protocol::outcome::Outcome;
 use conclave_protocol::roster::Roster;
 use conclave_protocol::types::{ReplicaId, RequestNumber, SessionId, Timestamp};
@@ -83,7 +83,7 @@ impl Consortium {
         assert!(self.change(switch));
     }
 
-    fn switch(&self, consenting: &[u8], leaves_behind: &LeftBehind) -> Change {
+    fn switch(&self, consenting: &[u8], leaves_behind: &LeftBehind) -> BatchChange {
         self.switch_to(ClusterVersion::GOVERNED, consenting, leaves_behind)
     }
 
@@ -92,7 +92,7 @@ impl Consortium {
         version: ClusterVersion,
         consenting: &[u8],
         leaves_behind: &LeftBehind,
-    ) -> Change {
+    ) -> BatchChange {
         let consent = |id: &u8| {
             let (replica, leaves_behind) = (ReplicaId((*id).into()), leaves_behind.clone());
             Signed::sign(
@@ -101,10 +101,14 @@ impl Consortium {
                 &self.genesis.cluster(),
             )
         };
-        Change::Version(Switch { version, consents: consenting.iter().map(consent).collect() })
+        BatchChange::Version(Switch { version, consents: consenting.iter().map(consent).collect() })
     }
 
-    fn committed(&self, change: Option<Change>, requests: Vec<Arc<SignedRequest>>) -> Committed {
+    fn committed(
+        &self,
+        change: Option<BatchChange>,
+        requests: Vec<Arc<SignedRequest>>,
+    ) -> Committed {
         Committed {
             sequence: self.ledger.height().next(),
             epoch: self.ledger.registry().membership().epoch,
@@ -114,7 +118,11 @@ impl Consortium {
     }
 
     /// Executes a block, and checks that a restart would find the same registry.
-    fn block(&mut self, change: Option<Change>, requests: Vec<Arc<SignedRequest>>) -> Executed {
+    fn block(
+        &mut self,
+        change: Option<BatchChange>,
+        requests: Vec<Arc<SignedRequest>>,
+    ) -> Executed {
         let before = self.ledger.roster();
         let executed = self.ledger.execute(self.committed(change, requests)).unwrap().unwrap();
         let (after, restarted) = (self.ledger.roster(), open(&self.storage, &self.genesis));
@@ -126,7 +134,7 @@ impl Consortium {
     }
 
     /// Orders a change, and returns whether it ended the epoch.
-    fn change(&mut self, change: Change) -> bool {
+    fn change(&mut self, change: BatchChange) -> bool {
         let header = self.block(Some(change), Vec::new()).header;
         header.next_epoch != header.epoch
     }
@@ -134,7 +142,7 @@ impl Consortium {
     /// Orders the oldest pending change.
     fn configure(&mut self) {
         let configure = self.ledger.roster().pending.remove(0);
-        assert!(self.change(Change::Configure(configure)));
+        assert!(self.change(BatchChange::Configure(configure)));
     }
 
     fn wait(&mut self, ms: u64) {

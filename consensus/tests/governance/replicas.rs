@@ -9,11 +9,11 @@ use conclave_protocol::governance::{
 };
 use conclave_protocol::join::Join;
 use conclave_protocol::membership::{Genesis, membership_change_digest};
-use conclave_protocol::message::Change;
-use conclave_protocol::roster::Stage;
+use conclave_protocol::message::BatchChange;
+use conclave_protocol::roster::LearnerStage;
 use conclave_protocol::types::ReplicaId;
 
-fn stage(cluster: &Consortium, id: u16) -> Option<Stage> {
+fn stage(cluster: &Consortium, id: u16) -> Option<LearnerStage> {
     cluster.ledger.roster().learner(ReplicaId(id)).map(|learner| learner.stage)
 }
 
@@ -27,12 +27,12 @@ fn crash_only() -> Consortium {
 fn an_admitted_replica_votes_only_after_it_is_ready_and_its_promotion_is_ordered() {
     let mut cluster = Consortium::new();
     cluster.pass(admission(4, Seating::Voter));
-    assert_eq!(stage(&cluster, 4), Some(Stage::CatchingUp));
+    assert_eq!(stage(&cluster, 4), Some(LearnerStage::CatchingUp));
     assert!(cluster.ledger.roster().pending.is_empty());
     for expected in [Reply::Done, Reply::Denied(Denial::NoChange)] {
         assert_eq!(cluster.send(4, &Operation::Notice(Notice::Ready)), expected);
     }
-    assert_eq!((stage(&cluster, 4), cluster.voters().len()), (Some(Stage::Ready), 4));
+    assert_eq!((stage(&cluster, 4), cluster.voters().len()), (Some(LearnerStage::Ready), 4));
     cluster.configure();
     assert_eq!((stage(&cluster, 4), cluster.voters()), (None, vec![0, 1, 2, 3, 4]));
     let registry = cluster.ledger.registry();
@@ -51,10 +51,10 @@ fn a_configure_takes_effect_only_as_it_follows_from_a_pending_change_and_only_on
     forged[1].members[2].key = key(99).public();
     forged[2].limits.in_flight_max = 1;
     for configure in forged {
-        assert!(!cluster.change(Change::Configure(configure)));
+        assert!(!cluster.change(BatchChange::Configure(configure)));
     }
-    assert!(cluster.change(Change::Configure(pending.clone())));
-    assert!(!cluster.change(Change::Configure(pending)));
+    assert!(cluster.change(BatchChange::Configure(pending.clone())));
+    assert!(!cluster.change(BatchChange::Configure(pending)));
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn an_observer_is_never_promoted_and_a_silent_learner_is_removed() {
     cluster.pass(admission(5, Seating::Voter));
     assert_eq!(cluster.denial(4, &Operation::Notice(Notice::Ready)), Denial::NoChange);
     cluster.wait(LEARNER_LIFE_MS);
-    assert_eq!((stage(&cluster, 4), stage(&cluster, 5)), (Some(Stage::Observing), None));
+    assert_eq!((stage(&cluster, 4), stage(&cluster, 5)), (Some(LearnerStage::Observing), None));
     cluster.pass(removal(4));
     assert_eq!(stage(&cluster, 4), None);
 }
@@ -128,7 +128,7 @@ fn with_crash_faults_a_replacement_takes_two_epochs_in_either_order() {
         let mut cluster = crash_only();
         cluster.make_ready(4, Seating::Replacing(ReplicaId(2)));
         let step = cluster.ledger.roster().pending.remove(first);
-        assert!(cluster.change(Change::Configure(step)));
+        assert!(cluster.change(BatchChange::Configure(step)));
         assert_eq!(cluster.voters(), between);
         cluster.configure();
         assert_eq!(cluster.voters(), [0, 1, 4]);

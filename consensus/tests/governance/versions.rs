@@ -7,7 +7,7 @@ use conclave_ledger::rows::read;
 use conclave_protocol::fixture::ADMIN;
 use conclave_protocol::governance::Operation;
 use conclave_protocol::kv::{self, Answer, KeyValue, OperationResult, Transaction};
-use conclave_protocol::message::{Change, Checkpoint, CheckpointCertificate, EpochEnd};
+use conclave_protocol::message::{BatchChange, Checkpoint, CheckpointCertificate, EpochEnd};
 use conclave_protocol::outcome::{Outcome, Refusal};
 use conclave_protocol::table::Table;
 use conclave_protocol::types::{ReplicaId, Sequence};
@@ -45,7 +45,7 @@ fn only_a_valid_switch_above_the_operators_consent_halts_a_replica() {
         cluster.switch(&[1], &LeftBehind::Anybody),
         cluster.switch(&[0, 1, 2], &LeftBehind::Anybody),
     );
-    let halts = |cluster: &Consortium, change: &Change| {
+    let halts = |cluster: &Consortium, change: &BatchChange| {
         cluster
             .ledger
             .unconsented_switch(&cluster.committed(Some(change.clone()), Vec::new()).batch)
@@ -53,7 +53,7 @@ fn only_a_valid_switch_above_the_operators_consent_halts_a_replica() {
     assert_eq!(halts(&cluster, &claim), None);
     assert_eq!(halts(&cluster, &switch), Some(ClusterVersion::GOVERNED));
 
-    let Change::Version(given) = &switch else { unreachable!() };
+    let BatchChange::Version(given) = &switch else { unreachable!() };
     cluster.ledger.store_consent(given.consents[0].clone()).unwrap();
     cluster.ledger = open(&cluster.storage, &cluster.genesis);
     assert_eq!(halts(&cluster, &switch), None);
@@ -64,7 +64,7 @@ fn only_a_valid_switch_above_the_operators_consent_halts_a_replica() {
 fn a_consent_to_version_3_raises_the_format_again() {
     let mut cluster = Consortium::third();
     let switch = cluster.switch_to(ClusterVersion::THIRD, &[0], &LeftBehind::Anybody);
-    let Change::Version(given) = &switch else { unreachable!() };
+    let BatchChange::Version(given) = &switch else { unreachable!() };
     cluster.ledger.store_consent(given.consents[0].clone()).unwrap();
     assert_eq!(read(&*cluster.storage, Table::Meta, META_FORMAT).unwrap(), Some(4));
 }

@@ -5,7 +5,7 @@ use crate::common::fixture::replica_key;
 use conclave_crypto::digest::Digest;
 use conclave_engines::engine::{Engine, Input};
 use conclave_engines::raft::message::Message;
-use conclave_protocol::message::{Change, Checkpoint, CheckpointCertificate};
+use conclave_protocol::message::{BatchChange, Checkpoint, CheckpointCertificate};
 use conclave_protocol::types::{Epoch, ReadToken, ReplicaId, Sequence, Term};
 use conclave_protocol::wire;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ fn a_change_that_the_last_block_voids_is_not_appended() {
 /// Replica 1 of five voters, whose log ends with the removal of replica 4.
 fn follower_with_removal() -> Governed {
     let mut follower = Governed::follower(1, 5);
-    follower.append(0, 1, at(1, 2), Some(Change::Configure(voters(&[0, 1, 2, 3]))), 2);
+    follower.append(0, 1, at(1, 2), Some(BatchChange::Configure(voters(&[0, 1, 2, 3]))), 2);
     follower
 }
 
@@ -54,7 +54,7 @@ fn a_change_is_in_force_when_it_is_appended_also_after_a_start() {
 #[test]
 fn the_voters_of_an_overwritten_change_count_no_longer() {
     let mut follower = Governed::follower(1, 3);
-    follower.append(0, 1, at(1, 2), Some(Change::Configure(voters(&[0, 1, 2, 3]))), 2);
+    follower.append(0, 1, at(1, 2), Some(BatchChange::Configure(voters(&[0, 1, 2, 3]))), 2);
     follower.append(2, 2, at(1, 2), None, 2);
     assert!(!follower.peer_ids().contains(&3));
     assert!(follower.win(&[2]), "two of three are a majority again");
@@ -63,13 +63,13 @@ fn the_voters_of_an_overwritten_change_count_no_longer() {
 #[test]
 fn the_voters_are_journaled_with_the_base_of_the_log() {
     let mut follower = Governed::follower(1, 3);
-    follower.append(0, 1, at(1, 2), Some(Change::Configure(voters(&[0, 2]))), 3);
+    follower.append(0, 1, at(1, 2), Some(BatchChange::Configure(voters(&[0, 2]))), 3);
     follower.execute();
     follower.checkpoint();
     follower.restart();
     assert_eq!(follower.engine.status().stable, Sequence(3));
     let mut promoted = Governed::follower(3, 3);
-    promoted.append(0, 1, at(1, 2), Some(Change::Configure(voters(&[0, 1, 2, 3]))), 3);
+    promoted.append(0, 1, at(1, 2), Some(BatchChange::Configure(voters(&[0, 1, 2, 3]))), 3);
     promoted.execute();
     promoted.checkpoint();
     promoted.restart();
@@ -81,7 +81,8 @@ fn an_installed_state_brings_its_voters_and_its_epoch() {
     let mut joiner = Governed::new(7, 3);
     joiner.consent();
     let switched = joiner.roster.configuration.after(&joiner.switch(&[0, 1]));
-    joiner.roster.configuration = Arc::new(switched.after(&Change::Configure(voters(&[5, 6, 7]))));
+    joiner.roster.configuration =
+        Arc::new(switched.after(&BatchChange::Configure(voters(&[5, 6, 7]))));
     (joiner.roster.height, joiner.roster.epoch) = (Sequence(64), Epoch(9));
     joiner.publish();
     let (epoch, height, zero) = (Epoch(9), Sequence(64), Digest::ZERO);

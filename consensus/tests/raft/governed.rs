@@ -10,8 +10,8 @@ use conclave_engines::raft::message::{Append, Entry, Message, Position};
 use conclave_engines::raft::{Raft, RaftConfig};
 use conclave_protocol::decision::{Checkpointed, Committed};
 use conclave_protocol::membership::{Genesis, Member};
-use conclave_protocol::message::{Batch, Change, Configure};
-use conclave_protocol::roster::{Learner, Roster, Stage};
+use conclave_protocol::message::{Batch, BatchChange, Configure};
+use conclave_protocol::roster::{Learner, LearnerStage, Roster};
 use conclave_protocol::types::{ReplicaId, Sequence, Term, Timestamp};
 use conclave_protocol::version::{ClusterVersion, Consent, LeftBehind, Switch};
 use std::collections::VecDeque;
@@ -127,9 +127,9 @@ impl Governed {
         self.input(Input::Consent(self.consent_of(self.id)));
     }
 
-    pub fn switch(&self, ids: &[u16]) -> Change {
+    pub fn switch(&self, ids: &[u16]) -> BatchChange {
         let consents = ids.iter().map(|id| self.consent_of(*id)).collect();
-        Change::Version(Switch { version: ClusterVersion::GOVERNED, consents })
+        BatchChange::Version(Switch { version: ClusterVersion::GOVERNED, consents })
     }
 
     pub fn input(&mut self, input: Input<Message>) {
@@ -161,7 +161,7 @@ impl Governed {
         from: u16,
         term: u64,
         previous: Position,
-        change: Option<Change>,
+        change: Option<BatchChange>,
         executed: u64,
     ) {
         let (term, executed) = (Term(term), Sequence(executed));
@@ -260,7 +260,7 @@ impl Governed {
         self.ask();
         self.acknowledge(followers);
         self.execute();
-        self.roster.learners.push(Learner { member: member(learner), stage: Stage::Ready });
+        self.roster.learners.push(Learner { member: member(learner), stage: LearnerStage::Ready });
         self.publish();
     }
 

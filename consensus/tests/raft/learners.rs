@@ -4,7 +4,7 @@ use super::governed::{Governed, TIMEOUT_MS, at, member};
 use conclave_crypto::digest::digest;
 use conclave_engines::engine::{Engine, Input};
 use conclave_engines::raft::message::Message;
-use conclave_protocol::roster::{Learner, Stage};
+use conclave_protocol::roster::{Learner, LearnerStage};
 use conclave_protocol::types::{ReadToken, Sequence, Term};
 
 #[test]
@@ -81,7 +81,7 @@ fn a_learner_is_ready_only_near_the_end_of_the_log() {
 #[test]
 fn an_observer_reports_its_role() {
     let mut observer = Governed::follower(3, 3);
-    observer.roster.learners.push(Learner { member: member(3), stage: Stage::Observing });
+    observer.roster.learners.push(Learner { member: member(3), stage: LearnerStage::Observing });
     observer.publish();
     assert_eq!(observer.role(), "observer");
 }

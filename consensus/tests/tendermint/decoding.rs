@@ -3,7 +3,7 @@
 use crate::common::cluster::Cluster;
 use crate::common::fixture::replica_key;
 use conclave_crypto::digest::Digest;
-use conclave_engines::byzantine::message::{Decided, Shared};
+use conclave_engines::byzantine::message::{Decided, SharedMessage};
 use conclave_engines::engine::{DecodeContext, Engine, Reject};
 use conclave_engines::tendermint::message::{
     Message, OwnVotes, PRECOMMIT, PREVOTE, Polka, verify_polka,
@@ -88,10 +88,10 @@ fn only_frames_with_a_batch_may_be_large() {
         (statement(5, 2), Arc::new(Batch::new(Timestamp(1), false, None, Vec::new())));
     assert!(is_too_large(Message::Prevote(vote(&context, 1, PREVOTE, statement))));
     assert!(!is_too_large(
-        Shared::Body { sequence: Sequence(5), batch: Arc::clone(&batch) }.into()
+        SharedMessage::Body { sequence: Sequence(5), batch: Arc::clone(&batch) }.into()
     ));
     let certificate = CommitCertificate { statement, commits: Vec::new() };
-    assert!(!is_too_large(Shared::Decided(Arc::new(Decided { certificate, batch })).into()));
+    assert!(!is_too_large(SharedMessage::Decided(Arc::new(Decided { certificate, batch })).into()));
 }
 
 #[test]

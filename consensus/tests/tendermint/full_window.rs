@@ -2,7 +2,7 @@
 
 use crate::common::cluster::Cluster;
 use crate::common::fixture::limits;
-use conclave_engines::byzantine::message::Shared;
+use conclave_engines::byzantine::message::SharedMessage;
 use conclave_engines::tendermint::Tendermint;
 use conclave_engines::tendermint::message::Message;
 use conclave_protocol::membership::Limits;
@@ -18,7 +18,7 @@ fn a_proposer_with_a_full_window_asks_for_the_stable_checkpoint_before_its_turn_
         let mut network = Cluster::<Tendermint>::with_limits(4, 12, limits);
         network.run_ms(300);
         network.filter = Some(Box::new(move |_, _, to, message| {
-            to != victim || !matches!(message, Message::Shared(Shared::Checkpoint(_)))
+            to != victim || !matches!(message, Message::Shared(SharedMessage::Checkpoint(_)))
         }));
         for number in 1..=3 * network.genesis.limits.window {
             let asked = network.now;

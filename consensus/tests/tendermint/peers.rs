@@ -23,14 +23,14 @@ use crate::common::fixture::{EPOCH_MS, replica_key, request};
 use crate::common::script::{Script, Scripted, parse};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::{Signature, Signed};
-use conclave_engines::byzantine::message::{Decided, Report, Shared};
+use conclave_engines::byzantine::message::{Decided, ProgressReport, SharedMessage};
 use conclave_engines::engine::{Engine, JournalKey, Record};
 use conclave_engines::tendermint::Tendermint;
 use conclave_engines::tendermint::message::{
     Message, OwnVotes, PRECOMMIT, PREVOTE, PROPOSAL, Polka, Precommit, Proposal,
 };
 use conclave_engines::tendermint::record::{self, Lock, Position};
-use conclave_protocol::message::{Batch, Change, CheckpointVote, Rejoin};
+use conclave_protocol::message::{Batch, BatchChange, CheckpointVote, Rejoin};
 use conclave_protocol::statements::certificate::{CommitCertificate, Statement, Vote};
 use conclave_protocol::types::{Epoch, ReplicaId, Sequence, Timestamp, View};
 use conclave_protocol::wire;
@@ -138,7 +138,7 @@ impl Peers {
         match words[..] {
             ["OWN-VOTES", ref vote @ ..] => {
                 let token = script.waiting().rev().find_map(|message| match message {
-                    Message::Shared(Shared::OwnVotesQuery { token }) => Some(*token),
+                    Message::Shared(SharedMessage::OwnVotesQuery { token }) => Some(*token),
                     _ => None,
                 });
                 let own =
@@ -154,19 +154,27 @@ impl Peers {
             ["CHECKPOINT"] => {
                 let checkpoint = script.ledgers[&self.replica].checkpoint.clone().unwrap();
                 let vote = CheckpointVote { checkpoint, replica: ReplicaId(from) };
-                Shared::Checkpoint(Signed::sign(vote, &replica_key(from), &keys.cluster)).into()
+                SharedMessage::Checkpoint(Signed::sign(vote, &replica_key(from), &keys.cluster))
+                    .into()
             }
-            ["REJOIN"] => Shared::Rejoin(keys.rejoin(from)).into(),
+            ["REJOIN"] => SharedMessage::Rejoin(keys.rejoin(from)).into(),
             ["STATUS", height] => {
                 let (view, stable, decided) = (View(0), Sequence(0), Sequence(number(height)));
                 let (executed, changes) = (decided, Vec::new());
-                let report =
-                    Report { epoch, view, active: true, stable, decided, executed, changes };
-                Shared::Status(report).into()
+                let report = ProgressReport {
+                    epoch,
+                    view,
+                    active: true,
+                    stable,
+                    decided,
+                    executed,
+                    changes,
+                };
+                SharedMessage::Status(report).into()
             }
             ["BODY", height, name] => {
                 let batch = self.batch(script, &keys, name);
-                Shared::Body { sequence: Sequence(number(height)), batch }.into()
+                SharedMessage::Body { sequence: Sequence(number(height)), batch }.into()
             }
             ["FORWARD", height, name] => {
                 let requests = self.batch(script, &keys, name).requests.clone();
@@ -200,7 +208,7 @@ impl Peers {
                     "CERTIFICATE" => Message::Certificate(Arc::new(keys.certificate(statement))),
                     "DECIDED" => {
                         let (certificate, batch) = (keys.certificate(statement), batch.unwrap());
-                        Shared::Decided(Arc::new(Decided { certificate, batch })).into()
+                        SharedMessage::Decided(Arc::new(Decided { certificate, batch })).into()
                     }
                     "PROPOSED" => {
                         Message::Proposed(keys.vote(keys.signers[0], PROPOSAL, statement))
@@ -223,7 +231,7 @@ impl Peers {
             "old" => Batch::new(Timestamp(now.0 - 3_600_000), false, None, of(0)),
             "forged" => Batch::new(now, false, None, vec![request(&Digest::ZERO, 0, 1)]),
             "rejoin" | "again" => {
-                Batch::new(now, true, Some(Change::Rejoin(keys.rejoin(3))), Vec::new())
+                Batch::new(now, true, Some(BatchChange::Rejoin(keys.rejoin(3))), Vec::new())
             }
             _ => panic!("no such batch: {name}"),
         };

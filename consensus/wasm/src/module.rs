@@ -52,7 +52,7 @@ enum Export {
 }
 
 /// How an instance ended.
-enum End {
+enum InstanceEnd {
     Finished(u32, String),
     Trapped(TrapCode),
     Returned,
@@ -139,21 +139,23 @@ impl Module {
         let mut remark = Ok(String::new());
         let mut report = host::reported(rows, environment, arguments.input, |state| {
             let (fault, words) = match self.instantiate(state, arguments, Export::Run) {
-                Ok(End::Finished(status::CONFIGURED, reply)) if configures => return Ok(reply),
+                Ok(InstanceEnd::Finished(status::CONFIGURED, reply)) if configures => {
+                    return Ok(reply);
+                }
                 // The module has mistaken this kind of run for another, perhaps for `deploy`.
-                Ok(End::Finished(status::REPLY, _))
+                Ok(InstanceEnd::Finished(status::REPLY, _))
                     if configures && !mistake!("any-reply-configures") =>
                 {
                     return Err(Refused::not_configurable().into());
                 }
-                Ok(End::Finished(status::REPLY, reply)) => return Ok(reply),
-                Ok(End::Finished(status::REFUSED, reason)) => {
+                Ok(InstanceEnd::Finished(status::REPLY, reply)) => return Ok(reply),
+                Ok(InstanceEnd::Finished(status::REFUSED, reason)) => {
                     return Err(Refused::new(reason).into());
                 }
-                Ok(End::Finished(status::MALFORMED, why)) => (Fault::Malformed, Ok(why)),
-                Ok(End::Finished(_, why)) => (Fault::Panicked, Ok(why)),
-                Ok(End::Trapped(trap)) => (Fault::Panicked, Ok(trap.to_string())),
-                Ok(End::Returned) => {
+                Ok(InstanceEnd::Finished(status::MALFORMED, why)) => (Fault::Malformed, Ok(why)),
+                Ok(InstanceEnd::Finished(_, why)) => (Fault::Panicked, Ok(why)),
+                Ok(InstanceEnd::Trapped(trap)) => (Fault::Panicked, Ok(trap.to_string())),
+                Ok(InstanceEnd::Returned) => {
                     (Fault::Panicked, Ok("it returned without `finish`".to_owned()))
                 }
                 Err(error) => (Fault::Panicked, Err(error)),
@@ -168,7 +170,7 @@ impl Module {
     /// Samples of its inputs, if it has any to show.
     #[must_use]
     pub fn forms(&self) -> Option<Forms> {
-        let End::Finished(status::REPLY, json) =
+        let InstanceEnd::Finished(status::REPLY, json) =
             self.ask(self.arguments(kind::FORMS, ""), Export::Run)?
         else {
             return None;
@@ -180,7 +182,8 @@ impl Module {
     #[must_use]
     pub fn explain(&self, input: Input, json: &str) -> Option<String> {
         let arguments = self.arguments(kind::EXPLAIN + input as u32, json);
-        let End::Finished(status::MALFORMED, why) = self.ask(arguments, Export::Run)? else {
+        let InstanceEnd::Finished(status::MALFORMED, why) = self.ask(arguments, Export::Run)?
+        else {
             return None;
         };
         Some(why).filter(|why| !why.is_empty())
@@ -190,7 +193,7 @@ impl Module {
     #[must_use]
     pub fn declared(&self) -> Option<(String, u32)> {
         let nameless = Arguments { name: "", ..self.arguments(kind::DEPLOY, "") };
-        let End::Finished(status::REFUSED, why) = self.ask(nameless, Export::Run)? else {
+        let InstanceEnd::Finished(status::REFUSED, why) = self.ask(nameless, Export::Run)? else {
             return None;
         };
         let (version, name) = why.strip_prefix("the module is version ")?.split_once(" of ")?;
@@ -208,9 +211,9 @@ impl Module {
     ) -> Option<Result<String, String>> {
         let arguments = Arguments { previous, ..self.arguments(kind::TABLES, input) };
         match self.ask_on(rows, environment, arguments, Export::Run)? {
-            End::Finished(status::REPLY, json) => Some(Ok(json)),
-            End::Finished(status::REFUSED | status::PANICKED, why) => Some(Err(why)),
-            End::Finished(..) | End::Trapped(_) | End::Returned => None,
+            InstanceEnd::Finished(status::REPLY, json) => Some(Ok(json)),
+            InstanceEnd::Finished(status::REFUSED | status::PANICKED, why) => Some(Err(why)),
+            InstanceEnd::Finished(..) | InstanceEnd::Trapped(_) | InstanceEnd::Returned => None,
         }
     }
 
@@ -220,7 +223,7 @@ impl Module {
         self.code.get_export("overflow").is_some()
             && !matches!(
                 self.ask(self.arguments(kind::CHECK, ""), Export::Overflow),
-                Some(End::Trapped(_) | End::Finished(status::PANICKED, _))
+                Some(InstanceEnd::Trapped(_) | InstanceEnd::Finished(status::PANICKED, _))
             )
     }
 
@@ -229,7 +232,7 @@ impl Module {
     }
 
     /// Runs an export outside any ledger, with the fuel of a call.
-    fn ask(&self, arguments: Arguments<'_>, export: Export) -> Option<End> {
+    fn ask(&self, arguments: Arguments<'_>, export: Export) -> Option<InstanceEnd> {
         let nowhere = Environment {
             height: 0,
             time_ms: 0,
@@ -246,7 +249,7 @@ impl Module {
         environment: Environment,
         arguments: Arguments<'_>,
         export: Export,
-    ) -> Option<End> {
+    ) -> Option<InstanceEnd> {
         let mut end = None;
         host::metered(rows, environment, "", |state| {
             end = self.instantiate(state, arguments, export).ok();
@@ -261,9 +264,9 @@ impl Module {
         state: &mut State<'_>,
         arguments: Arguments<'_>,
         export: Export,
-    ) -> Result<End, RuntimeError> {
+    ) -> Result<InstanceEnd, RuntimeError> {
         if state.burn(self.instance_fuel).is_err() {
-            return Ok(End::Trapped(TrapCode::OutOfFuel));
+            return Ok(InstanceEnd::Trapped(TrapCode::OutOfFuel));
         }
         let mut store = Store::new(self.code.engine(), Host::new(state, arguments));
         store.limiter(|host| &mut host.allocator);
@@ -289,12 +292,12 @@ impl Module {
             return Err(failed(TrapCode::OutOfSystemMemory));
         }
         match (host.finished, called) {
-            (Some((status, text)), _) => Ok(End::Finished(status, text)),
-            (None, Ok(())) => Ok(End::Returned),
+            (Some((status, text)), _) => Ok(InstanceEnd::Finished(status, text)),
+            (None, Ok(())) => Ok(InstanceEnd::Returned),
             (None, Err(error)) => error
                 .as_trap_code()
                 .filter(|it| is_of_module(*it))
-                .map(End::Trapped)
+                .map(InstanceEnd::Trapped)
                 .ok_or_else(|| failed(error)),
         }
     }

@@ -1,7 +1,7 @@
 //! `conclave-node prepare` and `start --source`: a replica's home on the volume of a container.
 
 use super::{CommandError, cluster_version, create_journal, tell};
-use conclave_config::home::from_key::source::{Found, Source};
+use conclave_config::home::from_key::source::{Source, VolumeState};
 use conclave_config::home::node_config;
 use conclave_protocol::version::ClusterVersion;
 use std::io::Write as _;
@@ -62,8 +62,8 @@ pub fn run(args: PrepareArgs) -> Result<(), CommandError> {
         format!("replica {} of {} has its first journal", member.id, member.organization)
     } else {
         match source.prepare(&args.home)? {
-            Found::Home => "the volume has this replica's home",
-            Found::LostDisk => "the volume was empty, so this replica will ask to rejoin",
+            VolumeState::Home => "the volume has this replica's home",
+            VolumeState::LostDisk => "the volume was empty, so this replica will ask to rejoin",
         }
         .to_owned()
     };

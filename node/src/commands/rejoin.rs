@@ -1,7 +1,7 @@
 //! `conclave-node rejoin`: continues the ledger although too many journals are lost for an ordinary Rejoin.
 
 use super::{CommandError, own_replica, tell};
-use crate::http::rejoin::{PATH, Progress, Rejoin};
+use crate::http::rejoin::{PATH, Rejoin, RejoinProgress};
 use conclave_config::ExitCode;
 use conclave_config::home::node_config::NodeHome;
 use conclave_engines::lost_journals::{EchoOrder, EchoRefusal};
@@ -54,26 +54,26 @@ pub(crate) fn run(args: RejoinArgs) -> Result<(), CommandError> {
     let mut shown = String::new();
     loop {
         match give(&home, &order)? {
-            Progress::Survivors(names) => {
+            RejoinProgress::Survivors(names) => {
                 confirm(&names, args.yes)?;
                 tell(
                     "The replica keeps trying until it rejoins or restarts, even if you end this command.",
                 );
                 order.dry_run = false;
             }
-            Progress::Awaits(what) if what == shown => sleep(PAUSE),
-            Progress::Awaits(what) => {
+            RejoinProgress::Awaits(what) if what == shown => sleep(PAUSE),
+            RejoinProgress::Awaits(what) => {
                 tell(&format!("Waiting for {what}."));
                 shown = what;
             }
-            Progress::Rejoined(block) => {
+            RejoinProgress::Rejoined(block) => {
                 return Ok(writeln!(io::stdout(), "Rejoined at block {block}.")?);
             }
         }
     }
 }
 
-fn give(home: &NodeHome, order: &EchoOrder) -> Result<Progress, CommandError> {
+fn give(home: &NodeHome, order: &EchoOrder) -> Result<RejoinProgress, CommandError> {
     let end = Instant::now() + SETTLING;
     let response = loop {
         let signed = Rejoin::new(order.clone(), &home.key, &home.cluster);

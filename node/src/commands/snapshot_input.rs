@@ -5,7 +5,7 @@ use conclave_config::ExitCode;
 use conclave_config::home::members_file::MembersFile;
 use conclave_config::home::node_config::NodeConfig;
 use conclave_crypto::Digest;
-use conclave_ledger::snapshot_file::{self, Part, SnapshotError, Summary};
+use conclave_ledger::snapshot_file::{self, SnapshotError, SnapshotPart, Summary};
 use conclave_ledger::storage::Storage;
 use conclave_protocol::decision::LedgerTip;
 use conclave_protocol::membership::Genesis;
@@ -45,7 +45,7 @@ impl<'a> SnapshotFile<'a> {
     pub(super) fn read(
         self,
         genesis: &Genesis,
-        sink: &mut dyn FnMut(Part<'_>) -> Result<(), StorageError>,
+        sink: &mut dyn FnMut(SnapshotPart<'_>) -> Result<(), StorageError>,
     ) -> Result<Summary, CommandError> {
         snapshot_file::read(self.input, genesis, None, &secret(), sink)
             .map_err(|error| fault(self.path.display(), error))

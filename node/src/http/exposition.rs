@@ -66,7 +66,7 @@ impl Format {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metrics::{Metrics, Sent};
+    use crate::metrics::{Metrics, SentTraffic};
     use conclave_engines::engine::Reject;
     use conclave_protocol::types::ReplicaId;
 
@@ -74,7 +74,7 @@ mod tests {
     fn each_sample_has_a_type_in_both_formats() {
         let metrics = Metrics::default();
         metrics.peer_rejected(ReplicaId(1), &Reject::Known);
-        let open = metrics.text(Sent { bytes: 7, frames: 1 });
+        let open = metrics.text(SentTraffic { bytes: 7, frames: 1 });
         assert!(open.contains("# TYPE conclave_bytes_sent counter\n") && open.ends_with("# EOF\n"));
         assert_eq!(Format::OpenMetrics.write(open.clone()), open);
         let text = Format::Prometheus.write(open);

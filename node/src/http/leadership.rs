@@ -1,9 +1,9 @@
 //! `POST /transfer-leadership`: the operator lets another replica lead.
 
-use super::order::Order;
+use super::order::OperatorOrder;
 use super::{CurrentRun, Refused};
-use crate::runtime::Shared;
-use crate::runtime::leadership::Cause;
+use crate::runtime::NodeState;
+use crate::runtime::leadership::HandOverCause;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -21,10 +21,10 @@ pub(crate) const NAMED_PATH: &str = "/transfer-leadership/to";
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// The order to let another replica lead.
-pub(crate) type Transfer = Order<{ kind::TRANSFER_LEADERSHIP }>;
+pub(crate) type Transfer = OperatorOrder<{ kind::TRANSFER_LEADERSHIP }>;
 
 /// The order to let this replica lead.
-pub(crate) type NamedTransfer = Order<{ kind::TRANSFER_LEADERSHIP }, ReplicaId>;
+pub(crate) type NamedTransfer = OperatorOrder<{ kind::TRANSFER_LEADERSHIP }, ReplicaId>;
 
 pub(super) async fn transfer(
     State(current_run): State<CurrentRun>,
@@ -43,7 +43,7 @@ pub(super) async fn transfer_to(
 }
 
 async fn hand_over(
-    shared: &Shared,
+    shared: &NodeState,
     checked: Result<(), Refused>,
     to: Option<ReplicaId>,
 ) -> Result<String, Refused> {
@@ -77,7 +77,7 @@ async fn hand_over(
     {
         return conflict(&format!("no other replica can be elected: {reason}"));
     }
-    let outcome = leadership.hand_over(Cause::Transfer(to));
+    let outcome = leadership.hand_over(HandOverCause::Transfer(to));
     if let Ok(Ok(Err(refusal))) = tokio::time::timeout(PATIENCE, outcome).await {
         return conflict(&refusal.to_string());
     }

@@ -4,7 +4,7 @@
 //! operator has, and is of no use half a minute later.
 
 use super::Refused;
-use crate::runtime::Shared;
+use crate::runtime::NodeState;
 use crate::runtime::clocks::wall;
 use axum::http::StatusCode;
 use conclave_crypto::signature::{Signable, Signature, Signed};
@@ -33,14 +33,14 @@ impl<const KIND: u8, T: Serialize> Signable for Statement<'_, KIND, T> {
 
 /// An order as it is sent.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Order<const KIND: u8, T: Default = ()> {
+pub(crate) struct OperatorOrder<const KIND: u8, T: Default = ()> {
     time_ms: u64,
     #[serde(default)]
     pub(super) details: T,
     signature: Signature,
 }
 
-impl<const KIND: u8, T: Serialize + Default> Order<KIND, T> {
+impl<const KIND: u8, T: Serialize + Default> OperatorOrder<KIND, T> {
     /// Makes an order with the present time.
     pub(crate) fn new(details: T, key: &SecretKey, cluster: &Digest) -> Self {
         let time = wall();
@@ -49,7 +49,7 @@ impl<const KIND: u8, T: Serialize + Default> Order<KIND, T> {
     }
 
     /// Refuses an order that this replica's operator has not just given.
-    pub(super) fn check(&self, shared: &Shared) -> Result<(), Refused> {
+    pub(super) fn check(&self, shared: &NodeState) -> Result<(), Refused> {
         if self.is_valid(&shared.key, &shared.cluster, wall()) {
             return Ok(());
         }
@@ -73,18 +73,22 @@ mod tests {
     fn an_order_must_be_fresh_of_its_kind_and_signed_by_the_replicas_key() {
         let (key, other) = (SecretKey::from_seed([1; 32]), SecretKey::from_seed([2; 32]));
         let cluster = Digest::ZERO;
-        let order = Order::<TRANSFER_LEADERSHIP>::new((), &key, &cluster);
-        let Order { time_ms, details, signature } = order;
+        let order = OperatorOrder::<TRANSFER_LEADERSHIP>::new((), &key, &cluster);
+        let OperatorOrder { time_ms, details, signature } = order;
         let now = Timestamp(time_ms);
         assert!(order.is_valid(&key.verifying(), &cluster, now));
         assert!(!order.is_valid(&other.verifying(), &cluster, now));
         assert!(!order.is_valid(&key.verifying(), &Digest::from_bytes([1; 32]), now));
         assert!(!order.is_valid(&key.verifying(), &cluster, now.plus(AGE_MAX_MS + 1)));
-        let later = Order::<TRANSFER_LEADERSHIP> { time_ms: time_ms + 1, details, signature };
+        let later =
+            OperatorOrder::<TRANSFER_LEADERSHIP> { time_ms: time_ms + 1, details, signature };
         assert!(!later.is_valid(&key.verifying(), &cluster, now), "the time is not signed");
-        let another = Order::<SAVE_SNAPSHOT> { time_ms, details, signature };
+        let another = OperatorOrder::<SAVE_SNAPSHOT> { time_ms, details, signature };
         assert!(!another.is_valid(&key.verifying(), &cluster, now), "the kind is not signed");
-        let altered = Order { details: 3, ..Order::<SAVE_SNAPSHOT, u16>::new(2, &key, &cluster) };
+        let altered = OperatorOrder {
+            details: 3,
+            ..OperatorOrder::<SAVE_SNAPSHOT, u16>::new(2, &key, &cluster)
+        };
         assert!(!altered.is_valid(&key.verifying(), &cluster, now), "the details are not signed");
     }
 }

@@ -1,6 +1,6 @@
 //! `POST /rejoin`: the operator lets this replica echo the survivors, and asks how far it has come.
 
-use super::order::Order;
+use super::order::OperatorOrder;
 use super::{CurrentRun, Refused};
 use axum::Json;
 use axum::extract::State;
@@ -13,12 +13,12 @@ use serde::{Deserialize, Serialize};
 pub(crate) const PATH: &str = "/rejoin";
 
 /// The signed order.
-pub(crate) type Rejoin = Order<{ kind::ECHO_SURVIVORS }, EchoOrder>;
+pub(crate) type Rejoin = OperatorOrder<{ kind::ECHO_SURVIVORS }, EchoOrder>;
 
 /// The response to an order that is not refused.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Progress {
+pub(crate) enum RejoinProgress {
     /// The dry run has passed, and these are the survivors' names.
     Survivors(Vec<String>),
     /// The replica waits for this.
@@ -30,16 +30,16 @@ pub(crate) enum Progress {
 pub(super) async fn order(
     State(current_run): State<CurrentRun>,
     Json(order): Json<Rejoin>,
-) -> Result<Json<Progress>, Refused> {
+) -> Result<Json<RejoinProgress>, Refused> {
     let shared = current_run.get()?;
     order.check(&shared)?;
     let name = |id| format!("{} ({id})", shared.members.organization(id).unwrap_or_default());
     Ok(Json(match shared.echo_orders.give(order.details).await {
         Some(Ok(EchoState::Possible(survivors))) => {
-            Progress::Survivors(survivors.into_iter().map(name).collect())
+            RejoinProgress::Survivors(survivors.into_iter().map(name).collect())
         }
-        Some(Ok(EchoState::Waiting(awaited))) => Progress::Awaits(awaited.to_string()),
-        Some(Ok(EchoState::Rejoined(block))) => Progress::Rejoined(block.0),
+        Some(Ok(EchoState::Waiting(awaited))) => RejoinProgress::Awaits(awaited.to_string()),
+        Some(Ok(EchoState::Rejoined(block))) => RejoinProgress::Rejoined(block.0),
         Some(Err(refusal)) => return Err((StatusCode::CONFLICT, format!("{refusal}\n"))),
         None => {
             return Err((StatusCode::SERVICE_UNAVAILABLE, "the replica is stopping\n".to_owned()));

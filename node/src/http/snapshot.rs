@@ -2,7 +2,7 @@
 //!
 //! The node writes no file for it. Other threads read the ledger, at the pace at which the operator takes the response.
 
-use super::order::Order;
+use super::order::OperatorOrder;
 use super::{CurrentRun, Refused};
 use crate::runtime::snapshot_source::SnapshotStream;
 use axum::body::Body;
@@ -43,7 +43,7 @@ pub(crate) const NEWS_DELAY_MAX: Duration = Duration::from_millis(500);
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Request {
     #[serde(flatten)]
-    pub(crate) order: Order<{ kind::SAVE_SNAPSHOT }>,
+    pub(crate) order: OperatorOrder<{ kind::SAVE_SNAPSHOT }>,
     /// How long to wait until the replica is ready, and has a checkpoint that covers all blocks that are decided now.
     pub(crate) wait_s: u64,
 }

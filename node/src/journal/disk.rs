@@ -7,10 +7,10 @@ use std::time::Instant;
 
 /// The state of the journal's disk, as its writes show it. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct JournalDisk(Arc<Mutex<State>>);
+pub struct JournalDisk(Arc<Mutex<DiskState>>);
 
 #[derive(Debug, Default)]
-enum State {
+enum DiskState {
     #[default]
     Idle,
     Writing(Instant),
@@ -19,15 +19,15 @@ enum State {
 
 impl JournalDisk {
     pub(super) fn begin(&self) {
-        *self.state() = State::Writing(Instant::now());
+        *self.state() = DiskState::Writing(Instant::now());
     }
 
     pub(super) fn end(&self) {
-        *self.state() = State::Idle;
+        *self.state() = DiskState::Idle;
     }
 
     pub(super) fn fail(&self, reason: String) {
-        *self.state() = State::Failed(reason);
+        *self.state() = DiskState::Failed(reason);
     }
 
     /// Explains why this replica cannot vote, if its journal's disk is the cause.
@@ -38,15 +38,15 @@ impl JournalDisk {
 
     fn trouble_at(&self, now: Instant) -> Option<String> {
         match &*self.state() {
-            State::Idle => None,
-            State::Writing(since) => {
+            DiskState::Idle => None,
+            DiskState::Writing(since) => {
                 does_not_answer("journal", now.saturating_duration_since(*since))
             }
-            State::Failed(reason) => Some(format!("the journal failed: {reason}")),
+            DiskState::Failed(reason) => Some(format!("the journal failed: {reason}")),
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, DiskState> {
         self.0.lock()
     }
 }

@@ -27,14 +27,14 @@
 //! `replay` reads a log back, and tells a torn write from a damaged one.
 //!
 //! A file that was cut short looks like one whose later records were never written. So the file's length is durable,
-//! and recorded outside the file, before a record goes into a new step ([`Expected::bytes`]).
+//! and recorded outside the file, before a record goes into a new step ([`ExpectedLog::bytes`]).
 
 mod image;
 mod replay;
 #[cfg(test)]
 mod tests;
 
-pub(super) use replay::{Expected, Replay};
+pub(super) use replay::{ExpectedLog, Replay};
 
 use conclave_config::files::sync_parent;
 use std::borrow::Cow;
@@ -240,7 +240,7 @@ pub(super) struct Log {
 
 /// The place of one write in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
+pub(super) struct WritePlace {
     pub(super) number: u64,
     position: u64,
     bytes: usize,
@@ -346,7 +346,7 @@ impl Log {
         number: u64,
         payload_bytes: usize,
         fill: impl FnOnce(&mut Vec<u8>),
-    ) -> Result<Place> {
+    ) -> Result<WritePlace> {
         assert!(self.has_room(payload_bytes), "the caller begins a segment first");
         assert!(self.is_grown_for(payload_bytes), "the caller grows the file first");
         let (taken, filled) =
@@ -364,7 +364,7 @@ impl Log {
         self.format.layout.lay_out(record, filled, number);
         self.write_buffer(start, self.position)?;
         self.file.sync_data()?;
-        let place = Place { number, position: self.position, bytes: taken };
+        let place = WritePlace { number, position: self.position, bytes: taken };
         self.position += taken as u64;
         // One huge record must not hold its memory for ever.
         self.buffer.shrink_to(STEP_BYTES as usize);
@@ -372,9 +372,9 @@ impl Log {
     }
 
     /// Returns a function with which any thread reads the payload of a record, until its segment is reused.
-    pub(super) fn reader(&self) -> impl Fn(Place) -> Result<Vec<u8>> + use<> {
+    pub(super) fn reader(&self) -> impl Fn(WritePlace) -> Result<Vec<u8>> + use<> {
         let (file, id, layout) = (Arc::clone(&self.file), self.id, self.layout());
-        move |Place { number, position, bytes }| {
+        move |WritePlace { number, position, bytes }| {
             let mut blocks = vec![0; bytes];
             file.read_exact_at(&mut blocks, position)?;
             let header =

@@ -14,7 +14,7 @@
 use super::encoding::{
     KEY_LOG_BYTES, KEY_NUMBER, batch, decode_records, encode_key, encode_payload, payload_bytes,
 };
-use super::log::{Layout, Log, NEW_BYTES, Place};
+use super::log::{Layout, Log, NEW_BYTES, WritePlace};
 use super::{LOG_FILE, log_failed};
 use crate::planted::mistake;
 use crate::storage::RocksStorage;
@@ -57,20 +57,20 @@ pub(super) struct Ring {
 struct Segment {
     index: u64,
     /// The records that are neither truncated nor in RocksDB.
-    records: BTreeMap<JournalKey, Kept>,
+    records: BTreeMap<JournalKey, KeptRecord>,
     /// The number of its last write, until RocksDB has it.
     last: Option<u64>,
 }
 
 /// The source from which RocksDB gets a record. Under a light load a record may wait for months. If it is in memory, damage to the
 /// log meanwhile costs nothing unless the process is killed.
-enum Kept {
+enum KeptRecord {
     Memory(Vec<u8>),
     /// The place and size of a large record beyond [`MEMORY_BYTES`].
-    Log(Place, usize),
+    Log(WritePlace, usize),
 }
 
-impl Kept {
+impl KeptRecord {
     fn bytes(&self) -> usize {
         match self {
             Self::Memory(bytes) => bytes.len(),
@@ -84,25 +84,28 @@ impl Segment {
         self.records.values().map(|kept| kept.bytes() as u64).sum()
     }
 
-    fn keep(&mut self, Record { key, bytes, .. }: Record, place: Place) {
-        let in_memory = self.records.values().filter(|kept| matches!(kept, Kept::Memory(_)));
-        let has_room = || in_memory.map(Kept::bytes).sum::<usize>() + bytes.len() <= MEMORY_BYTES;
+    fn keep(&mut self, Record { key, bytes, .. }: Record, place: WritePlace) {
+        let in_memory = self.records.values().filter(|kept| matches!(kept, KeptRecord::Memory(_)));
+        let has_room =
+            || in_memory.map(KeptRecord::bytes).sum::<usize>() + bytes.len() <= MEMORY_BYTES;
         let is_kept = bytes.len() < SMALL_BYTES || has_room();
-        self.records
-            .insert(key, if is_kept { Kept::Memory(bytes) } else { Kept::Log(place, bytes.len()) });
+        self.records.insert(
+            key,
+            if is_kept { KeptRecord::Memory(bytes) } else { KeptRecord::Log(place, bytes.len()) },
+        );
     }
 
     /// Moves its remaining records into a batch for RocksDB.
     fn move_into(
         &mut self,
         batch: &mut WriteBatch,
-        read: impl Fn(Place) -> io::Result<Vec<u8>>,
+        read: impl Fn(WritePlace) -> io::Result<Vec<u8>>,
     ) -> io::Result<()> {
-        let mut large: BTreeMap<Place, BTreeSet<JournalKey>> = BTreeMap::new();
+        let mut large: BTreeMap<WritePlace, BTreeSet<JournalKey>> = BTreeMap::new();
         for (key, kept) in std::mem::take(&mut self.records) {
             match kept {
-                Kept::Memory(bytes) => batch.put(Table::Journal, encode_key(key), bytes),
-                Kept::Log(place, _) => drop(large.entry(place).or_default().insert(key)),
+                KeptRecord::Memory(bytes) => batch.put(Table::Journal, encode_key(key), bytes),
+                KeptRecord::Log(place, _) => drop(large.entry(place).or_default().insert(key)),
             }
         }
         for (place, keys) in large {

@@ -6,7 +6,7 @@
 //! sleep may make a small write itself ([`JournalHelp`]).
 
 use super::{Journal, JournalDisk};
-use crate::waking::{Waking, Work};
+use crate::waking::{Waking, WorkQueue};
 use conclave_crypto::cpu_time::Purpose;
 use conclave_engines::durability_gate::{JournalWrite, WriteNumber};
 use conclave_protocol::table::StorageError;
@@ -95,7 +95,7 @@ impl Command {
 /// A handle on the thread; dropping it lets the thread finish what is queued.
 #[derive(Debug)]
 pub struct JournalThread {
-    shared: Arc<Shared>,
+    shared: Arc<JournalThreadState>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -111,7 +111,7 @@ impl JournalThread {
         completion: impl Fn(WriteNumber) + Send + 'static,
         abort: impl FnOnce(&StorageError) + Send + 'static,
     ) -> std::io::Result<Self> {
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(JournalThreadState {
             queue: Waking::new(Queue::default()),
             journal: Mutex::new(Some(journal)),
             slow: AtomicBool::new(false),
@@ -177,7 +177,7 @@ impl Drop for JournalThread {
 
 /// Lets a thread that is about to sleep do a small journal write itself. That saves two wake-ups: of the journal's
 /// thread for the write, and of the thread that would go on after the write.
-pub(crate) struct JournalHelp(Arc<Shared>);
+pub(crate) struct JournalHelp(Arc<JournalThreadState>);
 
 impl JournalHelp {
     /// Makes the writes that were queued silently, if they are small and the disk is quick. Returns whether it did;
@@ -215,7 +215,7 @@ impl JournalHelp {
 }
 
 /// State that the handle, the thread and the threads that help it share.
-struct Shared {
+struct JournalThreadState {
     queue: Waking<Queue>,
     /// Locked by the thread that takes commands, until it has carried them out: so they are carried out in order.
     journal: Mutex<Option<Journal>>,
@@ -233,7 +233,7 @@ struct Queue {
     failed: Option<StorageError>,
 }
 
-impl Work for Queue {
+impl WorkQueue for Queue {
     fn is_empty(&self) -> bool {
         self.commands.is_empty() && self.failed.is_none()
     }
@@ -245,15 +245,15 @@ impl Queue {
     }
 }
 
-impl std::fmt::Debug for Shared {
+impl std::fmt::Debug for JournalThreadState {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Shared")
+        f.debug_struct("JournalThreadState")
             .field("queued", &self.queue.lock().commands.len())
             .finish_non_exhaustive()
     }
 }
 
-impl Shared {
+impl JournalThreadState {
     /// # Panics
     /// If a thread panicked within a write: what the disk holds is unknown, and no thread may go on.
     fn journal(&self) -> MutexGuard<'_, Option<Journal>> {
@@ -338,7 +338,7 @@ impl Shared {
 
     fn run(&self, completion: &impl Fn(WriteNumber), abort: impl FnOnce(&StorageError)) {
         // However this thread ends, the threads that wait for room are woken.
-        let _closing = Closing(self);
+        let _closing = CloseOnDrop(self);
         if let Err(error) = self.serve(completion) {
             self.queue.close();
             abort(&error);
@@ -358,9 +358,9 @@ impl Shared {
 }
 
 /// Closes the queue when its thread ends, in a panic too.
-struct Closing<'a>(&'a Shared);
+struct CloseOnDrop<'a>(&'a JournalThreadState);
 
-impl Drop for Closing<'_> {
+impl Drop for CloseOnDrop<'_> {
     fn drop(&mut self) {
         self.0.queue.close();
     }
@@ -392,7 +392,7 @@ impl Merged {
 fn carry_out(
     journal: &mut Journal,
     merged: Merged,
-    shared: &Shared,
+    shared: &JournalThreadState,
     completion: impl FnOnce(WriteNumber),
 ) -> Result<(), StorageError> {
     let _time = Purpose::Storage.begin_long();

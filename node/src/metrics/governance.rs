@@ -3,7 +3,7 @@
 use super::gauge;
 use conclave_ledger::registry;
 use conclave_protocol::governance::Governance;
-use conclave_protocol::roster::{Roster, Stage};
+use conclave_protocol::roster::{LearnerStage, Roster};
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
@@ -48,7 +48,8 @@ impl GovernanceMetrics {
     /// Takes over a roster, and the state of governance if the cluster has switched.
     pub(crate) fn show(&self, roster: &Roster, registry: &registry::Registry) {
         let set = |metric: &Gauge, count: usize| metric.set(gauge(count as u64));
-        let observers = roster.learners.iter().filter(|it| it.stage == Stage::Observing).count();
+        let observers =
+            roster.learners.iter().filter(|it| it.stage == LearnerStage::Observing).count();
         self.version.set(i64::from(roster.configuration.version.0));
         self.epoch.set(gauge(roster.epoch.0));
         set(&self.voters, roster.configuration.members.len());

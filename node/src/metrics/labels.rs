@@ -72,7 +72,7 @@ pub(super) fn consistency(consistency: Consistency) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metrics::{BlockPhase, Metrics, Sent};
+    use crate::metrics::{BlockPhase, Metrics, SentTraffic};
     use conclave_protocol::types::ReplicaId;
     use conclave_protocol::wire;
     use std::collections::BTreeSet;
@@ -84,7 +84,7 @@ mod tests {
     }
 
     fn series(metrics: &Metrics) -> BTreeSet<String> {
-        let text = metrics.text(Sent::default());
+        let text = metrics.text(SentTraffic::default());
         let samples = text.lines().filter(|line| !line.starts_with('#'));
         samples.filter_map(|line| Some(line.rsplit_once(' ')?.0.to_owned())).collect()
     }

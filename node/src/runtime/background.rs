@@ -4,7 +4,7 @@
 use super::Failure;
 use super::evidence::EvidenceFiles;
 use super::executor_thread::Task;
-use super::inbox::{Inbox, Portion, Source};
+use super::inbox::{Inbox, InboxSource, Portion};
 use crate::storage::RocksStorage;
 use crate::transport::{Class, PeerMeshHandle};
 use conclave_consensus::host::{BackgroundHost, BackgroundTask};
@@ -55,7 +55,7 @@ impl<E: Engine> Background<E> {
             BackgroundTask::Checkpoint(job) => {
                 if let Some(task) = self.host.checkpoint(&job)? {
                     tracing::debug!(height = job.height().0, "made a checkpoint");
-                    let _ = self.executor.push(Source::Internal, 0, task.into());
+                    let _ = self.executor.push(InboxSource::Internal, 0, task.into());
                 }
             }
             BackgroundTask::Supply { to, after } => {

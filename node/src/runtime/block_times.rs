@@ -50,7 +50,7 @@ impl BlockTimes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metrics::Sent;
+    use crate::metrics::SentTraffic;
 
     #[test]
     fn each_phase_of_a_block_is_timed_once_and_undecided_proposals_are_forgotten() {
@@ -69,7 +69,7 @@ mod tests {
         times.executed(Sequence(999), &metrics);
         times.executed(Sequence(1_000), &metrics);
         assert!(times.begun.is_empty());
-        let text = metrics.text(Sent::default());
+        let text = metrics.text(SentTraffic::default());
         for phase in ["agreement", "execution"] {
             let count = format!("conclave_block_phase_seconds_count{{phase=\"{phase}\"}} 1");
             assert!(text.contains(&count), "{text}");

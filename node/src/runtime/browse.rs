@@ -1,13 +1,13 @@
 //! Serves clients' queries for blocks, histories and evidence, and indexes blocks that lack links, on a thread of its
 //! own: one query may read many blocks, and neither execution nor checkpoints may wait for that.
 
-use super::Shared;
-use super::queries::{ClientQuery, QueryQueue, Waiting};
+use super::NodeState;
+use super::queries::{ClientQuery, QueryQueue, WaitingQuery};
 use crate::storage::RocksStorage;
 use crate::transport::ClientEndpointHandle;
 use bytes::Bytes;
 use conclave_consensus::host::Offence;
-use conclave_consensus::server::browse_server::{BrowseServer, Served};
+use conclave_consensus::server::browse_server::{BrowseServer, ServedReply};
 use conclave_protocol::evidence::EVIDENCE_BYTES_MAX;
 use conclave_protocol::frames::browse_wire::{Frame, Query, Reply, Unavailable};
 use conclave_protocol::table::StorageError;
@@ -48,7 +48,7 @@ pub(crate) struct BrowseThread {
     pub server: BrowseServer<RocksStorage>,
     /// The directory of the evidence files.
     pub evidence: PathBuf,
-    pub shared: Arc<Shared>,
+    pub shared: Arc<NodeState>,
     pub clients: ClientEndpointHandle,
 }
 
@@ -69,8 +69,8 @@ impl BrowseThread {
         }
     }
 
-    fn serve(&mut self, waiting: Waiting<Query>) {
-        let Waiting { connection, client, frame: Frame { token, body: query } } = waiting;
+    fn serve(&mut self, waiting: WaitingQuery<Query>) {
+        let WaitingQuery { connection, client, frame: Frame { token, body: query } } = waiting;
         if self.clients.client(connection).is_none() {
             return;
         }
@@ -80,7 +80,7 @@ impl BrowseThread {
         let served = served.unwrap_or_else(|error| {
             tracing::error!(%error, "could not read what a client asked for; run `conclave-node ledger verify`");
             self.shared.abuse_budget.spend(&client, Offence::Forged);
-            Served { reply: Reply::Unavailable(Unavailable::Unreadable), work_bytes: 0 }
+            ServedReply { reply: Reply::Unavailable(Unavailable::Unreadable), work_bytes: 0 }
         });
         let served = self.evidence_from_file(&query, &served.reply).unwrap_or(served);
         let work = Offence::Read { operations: 0, result: served.work_bytes };
@@ -89,7 +89,7 @@ impl BrowseThread {
     }
 
     /// Serves evidence that only a file holds, because the ledger was fetched again since the replica learned of it.
-    fn evidence_from_file(&self, query: &Query, reply: &Reply) -> Option<Served> {
+    fn evidence_from_file(&self, query: &Query, reply: &Reply) -> Option<ServedReply> {
         let (Query::Evidence { accusation, offset }, Reply::Unavailable(Unavailable::NoEvidence)) =
             (query, reply)
         else {
@@ -99,7 +99,7 @@ impl BrowseThread {
         let mut bytes = Vec::new();
         let file = File::open(self.evidence.join(held.file_name())).ok()?;
         let work_bytes = file.take(EVIDENCE_BYTES_MAX as u64).read_to_end(&mut bytes).ok()?;
-        Some(Served { reply: Reply::part_of_evidence(&bytes, *offset as usize), work_bytes })
+        Some(ServedReply { reply: Reply::part_of_evidence(&bytes, *offset as usize), work_bytes })
     }
 
     /// Lets the indexer work for a moment, and returns how long it pauses. Only a failed write is an error.

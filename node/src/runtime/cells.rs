@@ -11,7 +11,7 @@
 //! which threads wake each other is that of [`crate::waking`].
 
 use super::executor_thread::{ExecutorThread, Task};
-use super::inbox::{Inbox, Source};
+use super::inbox::{Inbox, InboxSource};
 use super::replica_thread::ReplicaThread;
 use crate::journal::{JournalHelp, JournalThread};
 use conclave_consensus::host::ReplicaEvent;
@@ -108,7 +108,7 @@ impl<E: Engine + 'static> ReplicaCell<E> {
     #[must_use]
     pub(crate) fn step_in(
         &self,
-        source: Source,
+        source: InboxSource,
         bytes: usize,
         event: ReplicaEvent<E::Message>,
     ) -> bool {
@@ -134,7 +134,7 @@ impl<E: Engine + 'static> ReplicaCell<E> {
         let mut sleeps = false;
         let written = journal.write(|number| {
             let written = ReplicaEvent::Written(number);
-            sleeps = self.inbox.push_silently(Source::Internal, 0, written).unwrap_or(false);
+            sleeps = self.inbox.push_silently(InboxSource::Internal, 0, written).unwrap_or(false);
         });
         if written && sleeps {
             self.steps();

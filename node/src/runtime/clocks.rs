@@ -6,7 +6,7 @@
 
 use conclave_config::{date, dev_clock};
 use conclave_protocol::membership::{Genesis, Limits};
-use conclave_protocol::message::{Change, EpochEnd};
+use conclave_protocol::message::{BatchChange, EpochEnd};
 use conclave_protocol::types::{ReplicaId, Timestamp};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -113,7 +113,7 @@ impl Clocks {
 
     /// Notes the end of an epoch. If a Rejoin of this replica ended it, the next one has to wait.
     pub(crate) fn epoch_ended(&self, end: &EpochEnd) {
-        if let Some(Change::Rejoin(rejoin)) = &end.batch.change
+        if let Some(BatchChange::Rejoin(rejoin)) = &end.batch.change
             && rejoin.value.replica == self.replica
         {
             self.rejoined.fetch_max(end.header.timestamp.0, Ordering::Relaxed);

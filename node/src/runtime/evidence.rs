@@ -1,9 +1,9 @@
 //! Writes a file for each proof of misbehaviour that the [`EvidenceKeeper`] accepts, and reads these files at a start.
 
-use super::Shared;
+use super::NodeState;
 use crate::storage::RocksStorage;
 use conclave_config::files::{sync_parent, write_whole};
-use conclave_consensus::host::{EvidenceKeeper, Examined, NewFault};
+use conclave_consensus::host::{EvidenceKeeper, ExaminedEvidence, NewFault};
 use conclave_protocol::evidence::{Accusation, EVIDENCE_BYTES_MAX, Evidence, EvidenceFile};
 use conclave_protocol::membership::Genesis;
 use conclave_protocol::table::StorageError;
@@ -25,7 +25,7 @@ pub(crate) struct EvidenceFiles {
     pub directory: PathBuf,
     pub keeper: EvidenceKeeper<RocksStorage>,
     /// Shows people what is kept.
-    pub shared: Arc<Shared>,
+    pub shared: Arc<NodeState>,
 }
 
 impl EvidenceFiles {
@@ -33,12 +33,12 @@ impl EvidenceFiles {
     pub(crate) fn keep(&mut self, evidence: Evidence) -> Result<(), StorageError> {
         let culprit = evidence.culprit;
         match self.keeper.examine(evidence, &self.shared.accusations())? {
-            Examined::New(fault) => self.write(fault)?,
-            Examined::Ignored => {}
-            Examined::TooLarge(bytes) => {
+            ExaminedEvidence::New(fault) => self.write(fault)?,
+            ExaminedEvidence::Ignored => {}
+            ExaminedEvidence::TooLarge(bytes) => {
                 tracing::warn!(%culprit, bytes, "a proof of misbehaviour is too large to be kept");
             }
-            Examined::Unproven(error) => {
+            ExaminedEvidence::Unproven(error) => {
                 tracing::error!(%culprit, %error, "a proof of misbehaviour does not verify; this is a bug in this replica");
             }
         }

@@ -4,12 +4,12 @@
 use super::clocks::ClockRules;
 use super::feeds::FeedQueue;
 use super::home_queue::{HomeEvent, HomeHandle};
-use super::inbox::{Inbox, Portion, Source};
+use super::inbox::{Inbox, InboxSource, Portion};
 use super::read_share::ReadShare;
 use super::scans::ScanQueue;
 use super::transfer_queue::TransferHandle;
 use super::waiting_reads::WaitingReads;
-use super::{Failure, Shared};
+use super::{Failure, NodeState};
 use crate::machine::Machine;
 use crate::metrics::gauge;
 use crate::storage::RocksStorage;
@@ -19,15 +19,15 @@ use conclave_consensus::host::{
     BackgroundTask, IngressHost, LedgerHost, LedgerNews, LedgerOutput, LedgerTask, Offence,
     ReadOutput, ReadPermission, Recorded, ReplicaEvent, TransferTask,
 };
-use conclave_consensus::server::reads::Read;
+use conclave_consensus::server::reads::QueuedRead;
 use conclave_crypto::cpu_time::Purpose;
 use conclave_engines::engine::Input;
 use conclave_ledger::executor::Executed;
 use conclave_protocol::decision::Checkpointed;
 use conclave_protocol::frames::client_wire::NodeFrame;
-use conclave_protocol::frames::read_wire::{self, Answer};
+use conclave_protocol::frames::read_wire::{self, ReadAnswer};
 use conclave_protocol::message::{BlockHeader, BlockReplies, Checkpoint, SignedRequest};
-use conclave_protocol::outcome::{Found, Outcome};
+use conclave_protocol::outcome::{Outcome, ReadOutcome};
 use conclave_protocol::roster::Roster;
 use conclave_protocol::rules::Rules;
 use conclave_protocol::table::StorageError;
@@ -71,7 +71,7 @@ pub(crate) struct ExecutorThread<M> {
     pub scans: Arc<ScanQueue>,
     /// Passes on a request to which the ledger has no answer at this height; false when there is no room for it.
     pub requests: Box<dyn Fn(SignedRequest, Sequence) -> bool + Send>,
-    pub shared: Arc<Shared>,
+    pub shared: Arc<NodeState>,
     pub failure: Arc<Failure>,
     pub transfer: TransferHandle,
     /// When the replica was last told how far the ledger is, or this thread last had nothing to do.
@@ -149,11 +149,11 @@ impl<M: Send + 'static> ExecutorThread<M> {
         let reached = self.carry_out_all(&mut taken)?;
         // A read may take long, and the thread that helps may be the journal's.
         if self.ledger.has_reads() {
-            let _ = self.inbox.push_silently(Source::Internal, 0, Task::ReadMore);
+            let _ = self.inbox.push_silently(InboxSource::Internal, 0, Task::ReadMore);
         }
         if let Some(height) = reached {
             // Queued silently, because the thread that helps here runs the replica's next step as well.
-            let _ = self.replica.push_silently(Source::Internal, 0, executed(height));
+            let _ = self.replica.push_silently(InboxSource::Internal, 0, executed(height));
         }
         Some(reached.is_some())
     }
@@ -226,8 +226,11 @@ impl<M: Send + 'static> ExecutorThread<M> {
                     }
                 }
                 LedgerOutput::Checkpoint(job) => {
-                    let _ =
-                        self.background.push(Source::Internal, 0, BackgroundTask::Checkpoint(job));
+                    let _ = self.background.push(
+                        InboxSource::Internal,
+                        0,
+                        BackgroundTask::Checkpoint(job),
+                    );
                 }
                 LedgerOutput::News(news) => self.tell_news(news)?,
                 LedgerOutput::Transfer(task) => self.transfer_task(task),
@@ -295,7 +298,7 @@ impl<M: Send + 'static> ExecutorThread<M> {
 
     /// Brings the endpoints, the clocks and the metrics in line with a roster.
     fn publish(&self, roster: &Arc<Roster>) {
-        let Shared { members, metrics, clocks, .. } = &*self.shared;
+        let NodeState { members, metrics, clocks, .. } = &*self.shared;
         let (before, configuration) = (members.roster(), &roster.configuration);
         let registry = self.ledger.executor().registry();
         *members.version_3_height.lock() = registry.switch_height(ClusterVersion::THIRD);
@@ -386,7 +389,7 @@ impl<M: Send + 'static> ExecutorThread<M> {
     fn read_what_is_due(&mut self) -> Result<(), StorageError> {
         let began = Instant::now();
         if !self.read_share.has_turn(began, || !self.inbox.is_empty()) {
-            let _ = self.inbox.push_silently(Source::Internal, 0, Task::ReadMore);
+            let _ = self.inbox.push_silently(InboxSource::Internal, 0, Task::ReadMore);
             return Ok(());
         }
         let mut more = self.waiting_reads.resume(|connection| self.clients.has_room(connection));
@@ -416,7 +419,7 @@ impl<M: Send + 'static> ExecutorThread<M> {
             }
         }
         if more {
-            let _ = self.inbox.push_silently(Source::Internal, 0, Task::ReadMore);
+            let _ = self.inbox.push_silently(InboxSource::Internal, 0, Task::ReadMore);
         }
         Ok(())
     }
@@ -429,7 +432,13 @@ impl<M: Send + 'static> ExecutorThread<M> {
     }
 
     /// Charges for reads that ran, and sends their answer. If the connection is full, they run again later.
-    fn on_found(&mut self, read: Read<ConnectionId>, found: Found, reads: usize, charge: Offence) {
+    fn on_found(
+        &mut self,
+        read: QueuedRead<ConnectionId>,
+        found: ReadOutcome,
+        reads: usize,
+        charge: Offence,
+    ) {
         self.shared.abuse_budget.spend(&read.client, charge);
         if self.clients.has_room(read.connection) != Some(false) {
             self.shared.metrics.count_reads(read.question.consistency, reads as u64);
@@ -439,13 +448,13 @@ impl<M: Send + 'static> ExecutorThread<M> {
         }
     }
 
-    fn send_elsewhere(&self, read: &Read<ConnectionId>) {
+    fn send_elsewhere(&self, read: &QueuedRead<ConnectionId>) {
         let leader = self.shared.leader().filter(|leader| *leader != self.shared.replica);
-        self.reply_read(read, Found::Elsewhere { leader });
+        self.reply_read(read, ReadOutcome::Elsewhere { leader });
     }
 
-    fn reply_read(&self, read: &Read<ConnectionId>, found: Found) {
-        let answer = Answer { token: read.question.token, found };
+    fn reply_read(&self, read: &QueuedRead<ConnectionId>, found: ReadOutcome) {
+        let answer = ReadAnswer { token: read.question.token, found };
         let frame = Bytes::from(read_wire::encode(&answer));
         self.clients.reply(read.connection, frame);
     }
@@ -478,7 +487,7 @@ impl<M: Send + 'static> ExecutorThread<M> {
 
     fn tell(&self, event: ReplicaEvent<M>) {
         // The queue refuses this only when the process is stopping.
-        let _ = self.replica.push(Source::Internal, 0, event);
+        let _ = self.replica.push(InboxSource::Internal, 0, event);
     }
 }
 

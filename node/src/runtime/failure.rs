@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// Why a run of the node ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Ended {
+pub enum StopReason {
     /// The node was asked to stop.
     Stopped,
     /// The journal is proven rolled back; the next start asks to rejoin.
@@ -26,16 +26,16 @@ pub enum Ended {
     Removed,
 }
 
-impl std::fmt::Display for Ended {
+impl std::fmt::Display for StopReason {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Ended::Stopped => write!(f, "it was asked to"),
-            Ended::RolledBack(reason) => write!(f, "the journal was rolled back: {reason}"),
-            Ended::Storage(reason) => write!(f, "the storage failed: {reason}"),
-            Ended::Panicked(thread) => write!(f, "its {thread} thread panicked"),
-            Ended::Halted(reason) => write!(f, "{reason}"),
-            Ended::EntryChanged(_) => write!(f, "it starts again with its new key or address"),
-            Ended::Removed => write!(f, "the cluster has removed it"),
+            StopReason::Stopped => write!(f, "it was asked to"),
+            StopReason::RolledBack(reason) => write!(f, "the journal was rolled back: {reason}"),
+            StopReason::Storage(reason) => write!(f, "the storage failed: {reason}"),
+            StopReason::Panicked(thread) => write!(f, "its {thread} thread panicked"),
+            StopReason::Halted(reason) => write!(f, "{reason}"),
+            StopReason::EntryChanged(_) => write!(f, "it starts again with its new key or address"),
+            StopReason::Removed => write!(f, "the cluster has removed it"),
         }
     }
 }
@@ -43,7 +43,7 @@ impl std::fmt::Display for Ended {
 /// Collects the reason for which a run ends: any thread reports it, and the run waits for it.
 #[derive(Default)]
 pub struct Failure {
-    ended: Mutex<Option<Ended>>,
+    ended: Mutex<Option<StopReason>>,
     changed: Condvar,
     pub(super) diverged: AtomicU64,
     pub(super) rolled_back: AtomicBool,
@@ -53,7 +53,7 @@ pub struct Failure {
 
 impl Failure {
     /// Ends the run; the first report counts.
-    pub fn end(&self, ended: Ended) {
+    pub fn end(&self, ended: StopReason) {
         let mut slot = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
         if slot.is_none() {
             *slot = Some(ended);
@@ -65,20 +65,20 @@ impl Failure {
     /// Ends the run because the storage failed.
     pub fn storage(&self, error: &StorageError) {
         tracing::error!(%error, "the storage failed; this replica stops");
-        self.end(Ended::Storage(error.to_string()));
+        self.end(StopReason::Storage(error.to_string()));
     }
 
     /// Ends the run because the journal is proven rolled back.
     pub fn rolled_back(&self, reason: String) {
         self.rolled_back.store(true, Ordering::Relaxed);
         tracing::error!(%reason, "the journal was rolled back; this replica asks to rejoin");
-        self.end(Ended::RolledBack(reason));
+        self.end(StopReason::RolledBack(reason));
     }
 
     /// Ends the run because the engine cannot go on.
     pub fn halt(&self, reason: String) {
         tracing::error!(%reason, "this replica halts");
-        self.end(Ended::Halted(reason));
+        self.end(StopReason::Halted(reason));
     }
 
     /// Notes that the ledger differs from the certified state at this height.
@@ -99,12 +99,12 @@ impl Failure {
     }
 
     /// Returns the reason for which the run ends, if it does. Its threads may take a while to stop.
-    pub(super) fn ended(&self) -> Option<Ended> {
+    pub(super) fn ended(&self) -> Option<StopReason> {
         self.ended.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Waits for the end of the run, but no longer than this.
-    pub(crate) fn wait_for(&self, time: Duration) -> Option<Ended> {
+    pub(crate) fn wait_for(&self, time: Duration) -> Option<StopReason> {
         let slot = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
         let waited = self.changed.wait_timeout_while(slot, time, |ended| ended.is_none());
         waited.unwrap_or_else(PoisonError::into_inner).0.clone()
@@ -112,8 +112,8 @@ impl Failure {
 
     /// Waits for the end of the run.
     #[must_use]
-    pub fn wait(&self) -> Ended {
-        let mut slot: MutexGuard<'_, Option<Ended>> =
+    pub fn wait(&self) -> StopReason {
+        let mut slot: MutexGuard<'_, Option<StopReason>> =
             self.ended.lock().unwrap_or_else(PoisonError::into_inner);
         loop {
             if let Some(ended) = &*slot {
@@ -133,7 +133,7 @@ pub(crate) struct Watch {
 impl Drop for Watch {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            self.failure.end(Ended::Panicked(std::mem::take(&mut self.thread)));
+            self.failure.end(StopReason::Panicked(std::mem::take(&mut self.thread)));
         }
     }
 }
@@ -150,7 +150,7 @@ mod tests {
             let _watch = watch;
             panic!("as the test wants it");
         });
-        assert_eq!(failure.wait(), Ended::Panicked("replica".to_owned()));
+        assert_eq!(failure.wait(), StopReason::Panicked("replica".to_owned()));
         assert!(thread.join().is_err());
     }
 }

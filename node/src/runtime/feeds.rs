@@ -1,8 +1,8 @@
 //! Serves clients' feeds on a thread of its own, so that blocks wait neither for many watchers nor for one that reads old
 //! changes. The executor wakes it only while a feed is open.
 
-use super::Shared;
-use super::inbox::{Inbox, Quota, Source, TURN_ITEMS};
+use super::NodeState;
+use super::inbox::{Inbox, InboxSource, Quota, TURN_ITEMS};
 use crate::metrics::gauge;
 use crate::storage::RocksStorage;
 use crate::transport::{ClientEndpointHandle, ConnectionId};
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use conclave_consensus::host::{FeedHost, FeedLinks, Offence, RecentChanges, feed_request};
 use conclave_ledger::blocks::LedgerHandle;
 use conclave_ledger::executor::Executed;
-use conclave_protocol::frames::feed_wire::{HEARTBEAT_MS, Report, Request};
+use conclave_protocol::frames::feed_wire::{FeedReport, HEARTBEAT_MS, Request};
 use conclave_protocol::table::StorageError;
 use conclave_protocol::types::ClientId;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,17 +33,17 @@ const REQUESTS_MAX: usize = 256;
 const IDLE_MS: u64 = 60_000;
 
 /// Changes each report before it is sent. Only `conclave-traitor` sets it.
-pub(crate) static TAMPER: OnceLock<fn(&mut Report)> = OnceLock::new();
+pub(crate) static TAMPER: OnceLock<fn(&mut FeedReport)> = OnceLock::new();
 
-enum Task {
+enum FeedTask {
     Request(ConnectionId, ClientId, Request),
     Wake,
 }
 
 /// The work that waits for the thread; shared by reference.
 pub(crate) struct FeedQueue {
-    tasks: Inbox<Task>,
-    /// Whether a [`Task::Wake`] waits.
+    tasks: Inbox<FeedTask>,
+    /// Whether a [`FeedTask::Wake`] waits.
     woken: AtomicBool,
     recent: Arc<RecentChanges>,
 }
@@ -53,7 +53,7 @@ pub(crate) struct FeedThread {
     pub queue: Arc<FeedQueue>,
     pub ledger: LedgerHandle<RocksStorage>,
     pub clients: ClientEndpointHandle,
-    pub shared: Arc<Shared>,
+    pub shared: Arc<NodeState>,
 }
 
 impl FeedQueue {
@@ -65,8 +65,8 @@ impl FeedQueue {
     pub(crate) fn push(&self, connection: ConnectionId, client: ClientId, frame: &[u8]) -> Offence {
         let (request, charge) = feed_request(frame);
         let Some(request) = request else { return charge };
-        let task = Task::Request(connection, client, request);
-        let pushed = self.tasks.push(Source::Client(client), frame.len(), task);
+        let task = FeedTask::Request(connection, client, request);
+        let pushed = self.tasks.push(InboxSource::Client(client), frame.len(), task);
         if pushed.is_ok() { charge } else { Offence::Excess }
     }
 
@@ -86,7 +86,7 @@ impl FeedQueue {
     pub(crate) fn wake(&self) {
         if !self.woken.swap(true, Ordering::AcqRel) {
             // The queue refuses this only when the process is stopping.
-            let _ = self.tasks.push(Source::Internal, 0, Task::Wake);
+            let _ = self.tasks.push(InboxSource::Internal, 0, FeedTask::Wake);
         }
     }
 
@@ -105,10 +105,10 @@ impl FeedThread {
         while queue.tasks.drain(Duration::from_millis(pause_ms), REQUESTS_MAX, &mut tasks) {
             for task in tasks.drain(..) {
                 match task {
-                    Task::Request(connection, client, request) => {
+                    FeedTask::Request(connection, client, request) => {
                         host.request(connection, client, request);
                     }
-                    Task::Wake => _ = queue.woken.swap(false, Ordering::AcqRel),
+                    FeedTask::Wake => _ = queue.woken.swap(false, Ordering::AcqRel),
                 }
             }
             let due_ms = host.serve(now_ms(), &mut self);
@@ -123,7 +123,7 @@ impl FeedLinks<ConnectionId> for FeedThread {
         self.clients.has_room(connection)
     }
 
-    fn send(&mut self, connection: ConnectionId, mut report: Report) {
+    fn send(&mut self, connection: ConnectionId, mut report: FeedReport) {
         if let Some(tamper) = TAMPER.get() {
             tamper(&mut report);
         }

@@ -25,7 +25,7 @@
 //! - To the state transfer, a peer's frames may come after the news that it is gone. They are
 //!   answers or questions, each of which is judged by itself.
 
-use crate::waking::{Waking, Work};
+use crate::waking::{Waking, WorkQueue};
 use conclave_protocol::types::ClientId;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -41,7 +41,7 @@ const CAPACITY_KEPT: usize = 256;
 
 /// The source of an item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Source {
+pub(crate) enum InboxSource {
     /// This process; never refused.
     Internal,
     /// A peer, by id.
@@ -87,20 +87,20 @@ struct Share<T> {
 
 /// The holder of a turn.
 #[derive(Clone, Copy)]
-enum Turn {
+enum TurnHolder {
     /// A source that is no client, by the index of its share.
     Share(usize),
     /// The first of the clients with something waiting.
     Clients,
 }
 
-struct State<T> {
+struct InboxState<T> {
     internal: VecDeque<T>,
-    /// The share of each source but [`Source::Internal`]. `indices` says at which index; a source keeps its index.
+    /// The share of each source but [`InboxSource::Internal`]. `indices` says at which index; a source keeps its index.
     shares: Vec<Share<T>>,
-    indices: BTreeMap<Source, usize>,
+    indices: BTreeMap<InboxSource, usize>,
     /// The holders of a turn that have something waiting, each once; the first has its turn.
-    turns: VecDeque<Turn>,
+    turns: VecDeque<TurnHolder>,
     /// The shares of clients with something waiting, each once.
     clients: VecDeque<usize>,
     /// Items and bytes of the turn so far.
@@ -111,27 +111,27 @@ struct State<T> {
     clients_hold: (usize, usize),
 }
 
-impl<T> Work for State<T> {
+impl<T> WorkQueue for InboxState<T> {
     fn is_empty(&self) -> bool {
         self.internal.is_empty() && self.turns.is_empty()
     }
 }
 
-impl<T> State<T> {
+impl<T> InboxState<T> {
     /// The index of a source's share.
-    fn share(&mut self, source: Source) -> usize {
+    fn share(&mut self, source: InboxSource) -> usize {
         *self.indices.entry(source).or_insert_with(|| {
             self.shares.push(Share { items: VecDeque::new(), bytes: 0 });
             self.shares.len() - 1
         })
     }
 
-    fn put(&mut self, source: Source, bytes: usize, item: T, quota: Quota) -> Result<(), T> {
-        if source == Source::Internal {
+    fn put(&mut self, source: InboxSource, bytes: usize, item: T, quota: Quota) -> Result<(), T> {
+        if source == InboxSource::Internal {
             self.internal.push_back(item);
             return Ok(());
         }
-        let is_client = matches!(source, Source::Client(_));
+        let is_client = matches!(source, InboxSource::Client(_));
         let (clients_items, clients_bytes) = self.clients_hold;
         if is_client
             && (clients_items >= quota.clients_items || clients_bytes + bytes > quota.clients_bytes)
@@ -145,14 +145,14 @@ impl<T> State<T> {
         }
         if is_client {
             if self.clients.is_empty() {
-                self.turns.push_back(Turn::Clients);
+                self.turns.push_back(TurnHolder::Clients);
             }
             if share.items.is_empty() {
                 self.clients.push_back(index);
             }
             self.clients_hold = (clients_items + 1, clients_bytes + bytes);
         } else if share.items.is_empty() {
-            self.turns.push_back(Turn::Share(index));
+            self.turns.push_back(TurnHolder::Share(index));
         }
         share.bytes += bytes;
         share.items.push_back((bytes, item));
@@ -163,8 +163,8 @@ impl<T> State<T> {
     fn take_other(&mut self) -> Option<(usize, T)> {
         let turn = *self.turns.front()?;
         let index = match turn {
-            Turn::Share(index) => index,
-            Turn::Clients => *self.clients.front()?,
+            TurnHolder::Share(index) => index,
+            TurnHolder::Clients => *self.clients.front()?,
         };
         let share = &mut self.shares[index];
         let (bytes, item) = share.items.pop_front()?;
@@ -176,7 +176,7 @@ impl<T> State<T> {
             // Frees the memory that a flood of items took.
             share.items.shrink_to(CAPACITY_KEPT);
         }
-        if matches!(turn, Turn::Clients) {
+        if matches!(turn, TurnHolder::Clients) {
             self.clients_hold.0 -= 1;
             self.clients_hold.1 -= bytes;
             if is_empty {
@@ -215,15 +215,15 @@ impl<T> State<T> {
 
 /// The queue; shared by reference.
 pub(crate) struct Inbox<T> {
-    queue: Waking<State<T>>,
+    queue: Waking<InboxState<T>>,
     quota: Quota,
 }
 
 impl<T> Inbox<T> {
-    /// An empty queue with this quota for each source but [`Source::Internal`].
+    /// An empty queue with this quota for each source but [`InboxSource::Internal`].
     #[must_use]
     pub(crate) fn new(quota: Quota) -> Self {
-        let state = State {
+        let state = InboxState {
             internal: VecDeque::new(),
             shares: Vec::new(),
             indices: BTreeMap::new(),
@@ -240,7 +240,7 @@ impl<T> Inbox<T> {
     ///
     /// # Errors
     /// The item itself.
-    pub(crate) fn push(&self, source: Source, bytes: usize, item: T) -> Result<(), T> {
+    pub(crate) fn push(&self, source: InboxSource, bytes: usize, item: T) -> Result<(), T> {
         self.queue.add(item, |state, item| state.put(source, bytes, item, self.quota))
     }
 
@@ -248,7 +248,12 @@ impl<T> Inbox<T> {
     ///
     /// # Errors
     /// The item itself.
-    pub(crate) fn push_silently(&self, source: Source, bytes: usize, item: T) -> Result<bool, T> {
+    pub(crate) fn push_silently(
+        &self,
+        source: InboxSource,
+        bytes: usize,
+        item: T,
+    ) -> Result<bool, T> {
         self.queue.add_silently(item, |state, item| state.put(source, bytes, item, self.quota))
     }
 
@@ -263,7 +268,7 @@ impl<T> Inbox<T> {
         self.queue.is_left_alone()
     }
 
-    /// Takes the first waiting item of [`Source::Internal`], if `wanted` accepts it.
+    /// Takes the first waiting item of [`InboxSource::Internal`], if `wanted` accepts it.
     pub(crate) fn take_if(&self, wanted: impl FnOnce(&T) -> bool) -> Option<T> {
         let mut state = self.queue.lock();
         if state.internal.front().is_some_and(wanted) { state.internal.pop_front() } else { None }
@@ -319,28 +324,31 @@ mod tests {
         turn_items: TURN_ITEMS,
     };
 
-    fn client(number: u8) -> Source {
-        Source::Client(ClientId::from_bytes([number; 32]))
+    fn client(number: u8) -> InboxSource {
+        InboxSource::Client(ClientId::from_bytes([number; 32]))
     }
 
     #[test]
     fn one_source_fills_its_own_share_only() {
         let inbox = Inbox::new(QUOTA);
         for i in 0..3 {
-            assert!(inbox.push(Source::Peer(1), 1, i).is_ok());
+            assert!(inbox.push(InboxSource::Peer(1), 1, i).is_ok());
         }
-        assert_eq!(inbox.push(Source::Peer(1), 1, 9), Err(9));
-        assert!(inbox.push(Source::Peer(2), 1, 4).is_ok());
-        assert_eq!(inbox.push(Source::Peer(2), 100, 9), Err(9), "bytes count too");
+        assert_eq!(inbox.push(InboxSource::Peer(1), 1, 9), Err(9));
+        assert!(inbox.push(InboxSource::Peer(2), 1, 4).is_ok());
+        assert_eq!(inbox.push(InboxSource::Peer(2), 100, 9), Err(9), "bytes count too");
         for i in 0..10 {
-            assert!(inbox.push(Source::Internal, 1000, i).is_ok());
+            assert!(inbox.push(InboxSource::Internal, 1000, i).is_ok());
         }
         let mut taken = Vec::new();
         assert!(inbox.drain(Duration::ZERO, 4, &mut taken));
         assert_eq!(taken, [0, 1, 2, 3], "internal items come first");
         assert!(inbox.drain(Duration::ZERO, 8, &mut taken));
         assert_eq!(taken[10..], [0, 1], "the peers' items follow, the oldest first");
-        assert!(inbox.push(Source::Peer(1), 1, 5).is_ok(), "taken items free their source's share");
+        assert!(
+            inbox.push(InboxSource::Peer(1), 1, 5).is_ok(),
+            "taken items free their source's share"
+        );
     }
 
     #[test]
@@ -364,7 +372,10 @@ mod tests {
             Err(9),
             "all clients together may queue 150 bytes"
         );
-        assert!(inbox.push(Source::Peer(1), 100, 6).is_ok(), "peers do not use the clients' share");
+        assert!(
+            inbox.push(InboxSource::Peer(1), 100, 6).is_ok(),
+            "peers do not use the clients' share"
+        );
         assert_eq!(taken(&inbox, 9), [2, 3, 5, 4, 6]);
         assert!(
             inbox.push(client(4), 100, 7).is_ok(),
@@ -377,7 +388,7 @@ mod tests {
         let inbox = Inbox::new(WIDE);
         for i in 0..1_000 {
             assert!(inbox.push(client(1), 1, i).is_ok());
-            assert!(inbox.push(Source::Peer(1), 1, 10_000 + i).is_ok());
+            assert!(inbox.push(InboxSource::Peer(1), 1, 10_000 + i).is_ok());
         }
         for number in 2..=9 {
             assert!(inbox.push(client(number), 1, 20_000 + u32::from(number)).is_ok());
@@ -418,17 +429,17 @@ mod tests {
     fn a_peer_that_floods_delays_the_other_sources_by_one_turn_at_most() {
         let inbox = Inbox::new(WIDE);
         for i in 0..5_000 {
-            assert!(inbox.push(Source::Peer(1), 100, i).is_ok());
+            assert!(inbox.push(InboxSource::Peer(1), 100, i).is_ok());
         }
         for i in 0..3 {
-            assert!(inbox.push(Source::Peer(2), 100, 10_000 + i).is_ok());
+            assert!(inbox.push(InboxSource::Peer(2), 100, 10_000 + i).is_ok());
             assert!(inbox.push(client(1), 100, 20_000 + i).is_ok());
         }
         let first = taken(&inbox, TURN_ITEMS + 6);
         let votes = [10_000, 10_001, 10_002, 20_000, 20_001, 20_002];
         assert_eq!(first[..TURN_ITEMS], (0..TURN_ITEMS as u32).collect::<Vec<_>>());
         assert_eq!(first[TURN_ITEMS..], votes);
-        assert!(inbox.push(Source::Peer(2), 100, 10_003).is_ok());
+        assert!(inbox.push(InboxSource::Peer(2), 100, 10_003).is_ok());
         let second = taken(&inbox, 5_000);
         let index =
             second.iter().position(|item| *item == 10_003).expect("the late vote is in the inbox");
@@ -446,8 +457,8 @@ mod tests {
     fn a_turn_of_large_items_is_one_item() {
         let inbox = Inbox::new(WIDE);
         for i in 0..8 {
-            assert!(inbox.push(Source::Peer(1), 1 << 20, i).is_ok());
-            assert!(inbox.push(Source::Peer(2), 200, 10 + i).is_ok());
+            assert!(inbox.push(InboxSource::Peer(1), 1 << 20, i).is_ok());
+            assert!(inbox.push(InboxSource::Peer(2), 200, 10 + i).is_ok());
         }
         assert_eq!(taken(&inbox, 10), [0, 10, 11, 12, 13, 14, 15, 16, 17, 1]);
     }
@@ -466,8 +477,8 @@ mod tests {
     fn the_next_drain_continues_the_turn_that_the_last_one_left_unfinished() {
         let inbox = Inbox::new(WIDE);
         for i in 0..200 {
-            assert!(inbox.push(Source::Peer(1), 1, i).is_ok());
-            assert!(inbox.push(Source::Peer(2), 1, 1_000 + i).is_ok());
+            assert!(inbox.push(InboxSource::Peer(1), 1, i).is_ok());
+            assert!(inbox.push(InboxSource::Peer(2), 1, 1_000 + i).is_ok());
         }
         let one_by_one: Vec<u32> = (0..400).flat_map(|_| taken(&inbox, 1)).collect();
         let of_the_first = one_by_one[..TURN_ITEMS].iter().all(|item| *item < 1_000);
@@ -481,7 +492,7 @@ mod tests {
         let inbox = Inbox::new(WIDE);
         for i in 0..10 {
             assert!(inbox.push(client(7), 1_000, 100 + i).is_ok());
-            assert!(inbox.push(Source::Internal, 0, i).is_ok());
+            assert!(inbox.push(InboxSource::Internal, 0, i).is_ok());
         }
         let portion = |internal, others, bytes| {
             let mut taken = Vec::new();
@@ -514,7 +525,7 @@ mod tests {
         let inbox = Inbox::new(QUOTA);
         assert!(inbox.push(client(1), 1, 1).is_ok());
         inbox.close();
-        assert_eq!(inbox.push(Source::Internal, 1, 2), Err(2));
+        assert_eq!(inbox.push(InboxSource::Internal, 1, 2), Err(2));
         let mut taken = Vec::new();
         assert!(inbox.drain(Duration::ZERO, 9, &mut taken));
         assert!(!inbox.drain(Duration::from_secs(60), 9, &mut taken));
@@ -534,7 +545,7 @@ mod tests {
                 taken
             })
         };
-        assert!(inbox.push(Source::Internal, 0, 7).is_ok());
+        assert!(inbox.push(InboxSource::Internal, 0, 7).is_ok());
         assert_eq!(consumer.join().expect("the consumer ends"), [7]);
     }
 
@@ -571,7 +582,7 @@ mod tests {
         assert_eq!(inbox.take_if(|_| true), None, "an item of a client is not internal");
         assert!(!inbox.is_left_alone(), "no consumer sleeps");
         for i in [2, 3] {
-            assert!(inbox.push(Source::Internal, 0, i).is_ok());
+            assert!(inbox.push(InboxSource::Internal, 0, i).is_ok());
         }
         assert_eq!(
             inbox.take_if(|item| *item == 3),

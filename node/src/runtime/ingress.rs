@@ -1,23 +1,23 @@
 //! Puts clients' frames into the queues that the [`IngressHost`] names: requests go to verification or to the executor,
 //! reads to the engine or to the executor, questions for the status and queries for blocks to their own queues.
 
-use super::Shared;
+use super::NodeState;
 use super::browse::BrowseQueue;
 use super::executor_thread::Task;
 use super::feeds::FeedQueue;
-use super::inbox::{Inbox, Source};
+use super::inbox::{Inbox, InboxSource};
 use super::past::PastQueue;
 use super::status_queue::StatusQueue;
 use crate::transport::{ClientEndpointHandle, ConnectionId};
 use bytes::Bytes;
 use conclave_consensus::host::{IngressHost, IngressOutput, Offence, queue_full};
-use conclave_consensus::server::reads::{Read, Reads};
+use conclave_consensus::server::reads::{QueuedRead, Reads};
 use conclave_crypto::versions::Capability;
 use conclave_protocol::frames::client_wire::NodeFrame;
-use conclave_protocol::frames::read_wire::{self, Answer};
+use conclave_protocol::frames::read_wire::{self, ReadAnswer};
 use conclave_protocol::frames::{browse_wire, feed_wire, past_wire};
 use conclave_protocol::message::SignedRequest;
-use conclave_protocol::outcome::Found;
+use conclave_protocol::outcome::ReadOutcome;
 use conclave_protocol::types::{ClientId, ReadToken};
 use conclave_protocol::wire;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub(crate) struct Ingress {
     pub browse_queue: Arc<BrowseQueue>,
     pub past_queue: Arc<PastQueue>,
     pub feeds: Arc<FeedQueue>,
-    pub shared: Arc<Shared>,
+    pub shared: Arc<NodeState>,
 }
 
 impl Ingress {
@@ -66,7 +66,7 @@ impl Ingress {
     /// Resumes the reads and feeds that waited for room in their connections.
     pub(crate) fn read_more(&self) {
         // The queue refuses this only when the process is stopping.
-        let _ = self.executor.push(Source::Internal, 0, Task::ReadMore);
+        let _ = self.executor.push(InboxSource::Internal, 0, Task::ReadMore);
         self.feeds.wake();
     }
 
@@ -114,7 +114,7 @@ impl Ingress {
                 let (digest, bytes) = (request.digest(), request.wire_bytes());
                 let task = Task::Lookup(connection, Box::new(request));
                 // The look-ups of different clients take turns.
-                if self.executor.push(Source::Client(client), bytes, task).is_err() {
+                if self.executor.push(InboxSource::Client(client), bytes, task).is_err() {
                     self.refuse(endpoint, connection, &queue_full(digest));
                 }
             }
@@ -132,7 +132,7 @@ impl Ingress {
             }
             IngressOutput::Ledger(task) => {
                 // The queue refuses this only when the process is stopping, which closes the connection.
-                let _ = self.executor.push(Source::Internal, 0, task.into());
+                let _ = self.executor.push(InboxSource::Internal, 0, task.into());
             }
             IngressOutput::Elsewhere(read) => send_elsewhere(endpoint, &read),
             IngressOutput::Announce(frame) => {
@@ -149,7 +149,8 @@ impl Ingress {
     }
 }
 
-fn send_elsewhere(endpoint: &ClientEndpointHandle, read: &Read<ConnectionId>) {
-    let answer = Answer { token: read.question.token, found: Found::Elsewhere { leader: None } };
+fn send_elsewhere(endpoint: &ClientEndpointHandle, read: &QueuedRead<ConnectionId>) {
+    let answer =
+        ReadAnswer { token: read.question.token, found: ReadOutcome::Elsewhere { leader: None } };
     endpoint.reply(read.connection, Bytes::from(read_wire::encode(&answer)));
 }

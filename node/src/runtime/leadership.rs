@@ -13,7 +13,7 @@ pub(crate) type Outcome = Result<(), TransferRefusal>;
 
 /// The reason for a hand-over.
 #[derive(Clone, Copy)]
-pub(crate) enum Cause {
+pub(crate) enum HandOverCause {
     Stop,
     /// The operator wants this replica to lead, or any other.
     Transfer(Option<ReplicaId>),
@@ -22,15 +22,15 @@ pub(crate) enum Cause {
 /// The means to make a running replica transfer its leadership.
 #[derive(Clone)]
 pub struct Leadership {
-    orders: Arc<Mutex<Vec<Order>>>,
+    orders: Arc<Mutex<Vec<LeadershipOrder>>>,
     /// The last hand-over that the log has explained.
     explained: Arc<Mutex<Option<Nomination>>>,
 }
 
 /// Each order but that to stop has a connection, so the limit on those bounds them.
-struct Order {
+struct LeadershipOrder {
     /// `None` once the engine has taken the order.
-    cause: Option<Cause>,
+    cause: Option<HandOverCause>,
     reply: oneshot::Sender<Outcome>,
 }
 
@@ -40,30 +40,30 @@ impl Leadership {
     }
 
     /// Orders a hand-over, and returns the receiver of its outcome.
-    pub(crate) fn hand_over(&self, cause: Cause) -> oneshot::Receiver<Outcome> {
+    pub(crate) fn hand_over(&self, cause: HandOverCause) -> oneshot::Receiver<Outcome> {
         let (reply, outcome) = oneshot::channel();
         let mut orders = self.orders.lock();
         orders.retain(|order| !order.reply.is_closed());
-        orders.push(Order { cause: Some(cause), reply });
+        orders.push(LeadershipOrder { cause: Some(cause), reply });
         outcome
     }
 
     /// Replies to the orders that have ended, and gives the host the new ones. A step has to follow.
     pub(crate) fn serve<E: Engine>(&self, host: &mut ReplicaHost<E>) {
         let mut orders = self.orders.lock();
-        for Order { cause, reply } in std::mem::take(&mut *orders) {
+        for LeadershipOrder { cause, reply } in std::mem::take(&mut *orders) {
             let outcome = match cause {
                 _ if reply.is_closed() => continue,
-                Some(Cause::Stop) => {
+                Some(HandOverCause::Stop) => {
                     host.handle(ReplicaEvent::Input(Input::TransferLeadership));
                     None
                 }
-                Some(Cause::Transfer(to)) => host.order_transfer(to).err().map(Err),
+                Some(HandOverCause::Transfer(to)) => host.order_transfer(to).err().map(Err),
                 None => (!host.engine().is_handing_over()).then_some(Ok(())),
             };
             match outcome {
                 Some(outcome) => _ = reply.send(outcome),
-                None => orders.push(Order { cause: None, reply }),
+                None => orders.push(LeadershipOrder { cause: None, reply }),
             }
         }
     }

@@ -11,10 +11,10 @@ const CHECKPOINTS_MAX: usize = 4;
 
 /// The ledger's dispute, its latest checkpoints, and whether this program can execute its next block.
 #[derive(Default)]
-pub(crate) struct LedgerReport(Mutex<Report>);
+pub(crate) struct LedgerReport(Mutex<LedgerReportState>);
 
 #[derive(Default)]
-struct Report {
+struct LedgerReportState {
     dispute: Option<Dispute>,
     checkpoints: VecDeque<Checkpoint>,
     /// Why the next block will stop this replica.

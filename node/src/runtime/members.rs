@@ -1,7 +1,7 @@
 //! The ledger's newest roster, for the threads that do not own the ledger.
 
 use conclave_protocol::quorum::Faults;
-use conclave_protocol::roster::{Roster, Stage};
+use conclave_protocol::roster::{LearnerStage, Roster};
 use conclave_protocol::types::{ReplicaId, Sequence};
 use conclave_protocol::version::Consent;
 use parking_lot::{Mutex, RwLock};
@@ -73,7 +73,7 @@ impl Members {
     }
 
     /// The stage of this replica, if it is a learner or an observer.
-    pub(crate) fn stage(&self) -> Option<Stage> {
+    pub(crate) fn stage(&self) -> Option<LearnerStage> {
         self.roster.read().learner(self.replica).map(|learner| learner.stage)
     }
 
@@ -85,9 +85,11 @@ impl Members {
     /// Why this replica has no vote, unless it is a voter or an observer.
     pub(crate) fn why_no_vote(&self) -> Option<&'static str> {
         match self.stage() {
-            Some(Stage::Observing) => None,
-            Some(Stage::CatchingUp) => Some("this replica is a learner and is catching up"),
-            Some(Stage::Ready) => Some("this replica is a learner and waits for its promotion"),
+            Some(LearnerStage::Observing) => None,
+            Some(LearnerStage::CatchingUp) => Some("this replica is a learner and is catching up"),
+            Some(LearnerStage::Ready) => {
+                Some("this replica is a learner and waits for its promotion")
+            }
             None if self.is_voter(self.replica) => None,
             None => Some(
                 "this replica is not a member as far as its ledger knows: it waits to be admitted, is catching up, or \

@@ -64,6 +64,6 @@ pub(crate) mod view_changes;
 pub(crate) mod waiting_reads;
 pub(crate) mod watchdog;
 
-pub use failure::{Ended, Failure};
+pub use failure::{Failure, StopReason};
 pub use leadership::Leadership;
-pub use shared::Shared;
+pub use shared::NodeState;

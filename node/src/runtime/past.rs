@@ -1,14 +1,14 @@
 //! Serves clients' queries about the past, and builds the index for them, on a thread of its own. One client may read all blocks, so
 //! this thread gives way to a busy ledger, and receipts must not wait for it.
 
-use super::Shared;
-use super::queries::{ClientQuery, QueryQueue, Waiting};
+use super::NodeState;
+use super::queries::{ClientQuery, QueryQueue, WaitingQuery};
 use crate::storage::RocksStorage;
 use crate::transport::ClientEndpointHandle;
 use bytes::Bytes;
 use conclave_consensus::host::Offence;
 use conclave_consensus::server::past_server::PastServer;
-use conclave_ledger::past::Step;
+use conclave_ledger::past::IndexStep;
 use conclave_protocol::frames::browse_wire::{Frame, Unavailable};
 use conclave_protocol::frames::past_wire::{self, Query, Reply};
 use conclave_protocol::past::Selection;
@@ -59,7 +59,7 @@ pub(crate) struct PastThread {
     queue: Arc<PastQueue>,
     server: PastServer<RocksStorage>,
     storage: Arc<RocksStorage>,
-    shared: Arc<Shared>,
+    shared: Arc<NodeState>,
     clients: ClientEndpointHandle,
     /// When the executed requests were last counted, their number, and whether the ledger was busy until then.
     load: (Instant, u64, bool),
@@ -80,7 +80,7 @@ impl PastThread {
     pub(crate) fn new(
         queue: Arc<PastQueue>,
         (server, storage): (PastServer<RocksStorage>, Arc<RocksStorage>),
-        shared: Arc<Shared>,
+        shared: Arc<NodeState>,
         clients: ClientEndpointHandle,
     ) -> Self {
         let load = (Instant::now(), executed(&shared), false);
@@ -139,8 +139,8 @@ impl PastThread {
         self.load.2
     }
 
-    fn serve(&mut self, waiting: Waiting<Query>) -> Result<(), StorageError> {
-        let Waiting { connection, client, frame: Frame { token, body: query } } = waiting;
+    fn serve(&mut self, waiting: WaitingQuery<Query>) -> Result<(), StorageError> {
+        let WaitingQuery { connection, client, frame: Frame { token, body: query } } = waiting;
         if self.clients.client(connection).is_none() {
             return Ok(());
         }
@@ -181,9 +181,9 @@ impl PastThread {
         let has_room = !self.storage.is_nearly_full();
         let end = loop {
             match index.step() {
-                Ok(Step::Add) if !has_room => break Slice::DiskFull,
-                Ok(Step::Add | Step::Clear) => index.write()?,
-                Ok(Step::None) => break Slice::Done,
+                Ok(IndexStep::Add) if !has_room => break Slice::DiskFull,
+                Ok(IndexStep::Add | IndexStep::Clear) => index.write()?,
+                Ok(IndexStep::None) => break Slice::Done,
                 Err(error) => {
                     tracing::error!(%error, "could not index a block; run `conclave-node ledger verify`");
                     break Slice::Unreadable;
@@ -199,6 +199,6 @@ impl PastThread {
 }
 
 /// The ledger's work so far, in requests.
-fn executed(Shared { metrics, .. }: &Shared) -> u64 {
+fn executed(NodeState { metrics, .. }: &NodeState) -> u64 {
     metrics.requests.get() + metrics.executed_bytes.get() / BYTES_PER_REQUEST
 }

@@ -1,6 +1,6 @@
 //! The queue of a thread that serves clients' queries one at a time.
 
-use super::inbox::{Inbox, Quota, Source};
+use super::inbox::{Inbox, InboxSource, Quota};
 use crate::transport::{ClientEndpointHandle, ConnectionId};
 use bytes::Bytes;
 use conclave_consensus::host::Offence;
@@ -28,14 +28,14 @@ pub(crate) trait ClientQuery: Sized {
 }
 
 /// A query that waits.
-pub(crate) struct Waiting<Q> {
+pub(crate) struct WaitingQuery<Q> {
     pub connection: ConnectionId,
     pub client: ClientId,
     pub frame: Frame<Q>,
 }
 
 /// The queries that wait; shared by reference.
-pub(crate) struct QueryQueue<Q>(Inbox<Waiting<Q>>);
+pub(crate) struct QueryQueue<Q>(Inbox<WaitingQuery<Q>>);
 
 impl<Q: ClientQuery> QueryQueue<Q> {
     pub(crate) fn new() -> Self {
@@ -51,8 +51,8 @@ impl<Q: ClientQuery> QueryQueue<Q> {
         bytes: &[u8],
     ) -> Offence {
         let Ok(frame) = Q::decode(bytes) else { return Offence::Forged };
-        let (token, waiting) = (frame.token, Waiting { connection, client, frame });
-        if self.0.push(Source::Client(client), bytes.len(), waiting).is_err() {
+        let (token, waiting) = (frame.token, WaitingQuery { connection, client, frame });
+        if self.0.push(InboxSource::Client(client), bytes.len(), waiting).is_err() {
             endpoint.reply(connection, Bytes::from(Q::busy(token)));
             return Offence::StatusQuery;
         }
@@ -60,7 +60,7 @@ impl<Q: ClientQuery> QueryQueue<Q> {
     }
 
     /// The next query, if one comes before `until`. Breaks once the queue is closed.
-    pub(crate) fn take(&self, until: Instant) -> ControlFlow<(), Option<Waiting<Q>>> {
+    pub(crate) fn take(&self, until: Instant) -> ControlFlow<(), Option<WaitingQuery<Q>>> {
         let mut taken = Vec::new();
         if self.0.drain(until.saturating_duration_since(Instant::now()), 1, &mut taken) {
             ControlFlow::Continue(taken.pop())

@@ -9,8 +9,8 @@ use super::clocks::Clocks;
 use super::delays::Delays;
 use super::echo_orders::EchoOrders;
 use super::executor_thread::Task;
-use super::inbox::{Inbox, Source};
-use super::keeping_up::{Due, KeepingUp};
+use super::inbox::{Inbox, InboxSource};
+use super::keeping_up::{DueHeights, KeepingUp};
 use super::leadership::Leadership;
 use super::lease::Lease;
 use super::members::Members;
@@ -20,7 +20,7 @@ use super::slots::Slots;
 use super::verify_queue::VerifyQueue;
 use super::view_changes::ViewChanges;
 use super::watchdog::Watchdog;
-use super::{Ended, Failure};
+use super::{Failure, StopReason};
 use crate::journal::JournalThread;
 use crate::metrics::{Metrics, gauge, set_total};
 use crate::storage::RocksStorage;
@@ -252,13 +252,14 @@ impl<E: Engine + 'static> ReplicaThread<E> {
         let own = self.members.has_vote() && !status.is_rejoining();
         self.metrics.voters_with_journals.set(gauge(voters.len() as u64 + u64::from(own)));
         let executed = Sequence(self.metrics.height.get().unsigned_abs());
-        let due = self.keeping_up.tick(Due { executed, decided: status.proven }, Instant::now());
+        let due =
+            self.keeping_up.tick(DueHeights { executed, decided: status.proven }, Instant::now());
         voters.retain(|id| self.host.engine().height_of(*id).is_none_or(|it| it >= due.executed));
         self.metrics
             .voters_available
             .set(gauge(voters.len() as u64 + u64::from(own && executed >= due.decided)));
         if status.has_role(ReplicaRole::Removed) {
-            self.failure.end(Ended::Removed);
+            self.failure.end(StopReason::Removed);
         }
     }
 
@@ -339,16 +340,16 @@ impl<E: Engine + 'static> ReplicaThread<E> {
         }
         // The queue refuses this only when the process is stopping.
         if self.helped {
-            let _ = self.executor.push_silently(Source::Internal, 0, Task::Ledger(task));
+            let _ = self.executor.push_silently(InboxSource::Internal, 0, Task::Ledger(task));
         } else {
-            let _ = self.executor.push(Source::Internal, 0, Task::Ledger(task));
+            let _ = self.executor.push(InboxSource::Internal, 0, Task::Ledger(task));
         }
     }
 }
 
 /// The source whose share of the background thread's queue a task takes.
-fn source(task: &BackgroundTask) -> Source {
-    task.peer().map_or(Source::Internal, |peer| Source::Peer(peer.0))
+fn source(task: &BackgroundTask) -> InboxSource {
+    task.peer().map_or(InboxSource::Internal, |peer| InboxSource::Peer(peer.0))
 }
 
 /// The interval between ticks in a large cluster with this view-change timeout that has been idle for so long.

@@ -1,12 +1,12 @@
 //! Reads long pages on a thread of its own, from snapshots that the executor's thread has taken.
 
-use super::Shared;
-use super::inbox::{Inbox, Quota, Source};
+use super::NodeState;
+use super::inbox::{Inbox, InboxSource, Quota};
 use crate::transport::{ClientEndpointHandle, ConnectionId};
 use bytes::Bytes;
 use conclave_consensus::host::{PagesServed, Scan};
-use conclave_protocol::frames::read_wire::{self, Answer};
-use conclave_protocol::outcome::Found;
+use conclave_protocol::frames::read_wire::{self, ReadAnswer};
+use conclave_protocol::outcome::ReadOutcome;
 use conclave_protocol::table::StorageError;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,14 +33,14 @@ impl ScanQueue {
 
     /// Queues a scan without waiting. If too many wait, its client is told to ask again.
     pub(crate) fn push(&self, endpoint: &ClientEndpointHandle, scan: Scan<ConnectionId>) {
-        let source = Source::Client(scan.read().client);
+        let source = InboxSource::Client(scan.read().client);
         if let Err(scan) = self.0.push(source, scan.bytes(), scan) {
             let read = scan.read();
             reply(
                 endpoint,
                 read.connection,
                 read.question.token,
-                Found::Elsewhere { leader: None },
+                ReadOutcome::Elsewhere { leader: None },
             );
         }
     }
@@ -54,7 +54,7 @@ impl ScanQueue {
 /// The thread that runs the scans.
 pub(crate) struct ScanThread {
     pub queue: Arc<ScanQueue>,
-    pub shared: Arc<Shared>,
+    pub shared: Arc<NodeState>,
     pub clients: ClientEndpointHandle,
 }
 
@@ -86,6 +86,6 @@ impl ScanThread {
 }
 
 /// If the connection is full the reply is dropped, and its client asks again.
-fn reply(endpoint: &ClientEndpointHandle, to: ConnectionId, token: u64, found: Found) {
-    endpoint.reply(to, Bytes::from(read_wire::encode(&Answer { token, found })));
+fn reply(endpoint: &ClientEndpointHandle, to: ConnectionId, token: u64, found: ReadOutcome) {
+    endpoint.reply(to, Bytes::from(read_wire::encode(&ReadAnswer { token, found })));
 }

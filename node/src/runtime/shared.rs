@@ -13,7 +13,7 @@ use super::slots::Slots;
 use super::snapshot_source::SnapshotSource;
 use super::view_changes::ViewChanges;
 use super::watchdog::Watchdog;
-use crate::metrics::{Metrics, Progress, Sent, set_total};
+use crate::metrics::{Metrics, ProgressGauges, SentTraffic, set_total};
 use crate::process::ProcessUse;
 use crate::transport::{AbuseBudget, ClientCounters, MeshCounters, PeerCounters};
 use conclave_crypto::{Digest, VerifyingKey};
@@ -23,7 +23,7 @@ use conclave_protocol::frames::client_wire::{
     ACCUSATIONS_MAX, LastSuspicion, NodeStatus, StatusDetails,
 };
 use conclave_protocol::protocols::EngineKind;
-use conclave_protocol::roster::Stage;
+use conclave_protocol::roster::LearnerStage;
 use conclave_protocol::types::{ReplicaId, Sequence};
 use conclave_protocol::version::ClusterVersion;
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,7 +32,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The state of a running node that operators, metrics and clients can see.
-pub struct Shared {
+pub struct NodeState {
     /// This replica.
     pub replica: ReplicaId,
     /// The organization that runs it.
@@ -48,7 +48,7 @@ pub struct Shared {
     /// Counters and gauges.
     pub metrics: Arc<Metrics>,
     /// Executed height, without a lock.
-    pub progress: Progress,
+    pub progress: ProgressGauges,
     /// The engine's status as of the last tick.
     pub status: Arc<Mutex<EngineStatus>>,
     /// The accusations that are proven by the evidence kept here.
@@ -64,7 +64,7 @@ pub struct Shared {
     /// Size of a socket's buffers, bytes, if the kernel gives less than half of what the node asks for.
     pub(crate) small_socket_buffers: Option<u64>,
     /// Reads from the transport how much was sent.
-    pub sent: Box<dyn Fn() -> Sent + Send + Sync>,
+    pub sent: Box<dyn Fn() -> SentTraffic + Send + Sync>,
     /// The budgets that limit how much useless work each client can cause.
     pub abuse_budget: Arc<AbuseBudget>,
     /// The last reading of the process's CPU time and memory, and its time.
@@ -101,7 +101,7 @@ const READY_LAG_MAX: u64 = 64;
 /// A reading of the process's CPU time and memory is used again up to this age.
 const USE_AGE_MAX: Duration = Duration::from_millis(100);
 
-impl Shared {
+impl NodeState {
     fn engine(&self) -> EngineStatus {
         self.status.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -171,7 +171,7 @@ impl Shared {
         if let Some(reason) = self.members.why_no_vote() {
             return Some(reason.to_owned());
         }
-        let observes = self.members.stage() == Some(Stage::Observing);
+        let observes = self.members.stage() == Some(LearnerStage::Observing);
         let (connected, quorum) = (self.voters_up(), self.members.quorum());
         if connected < quorum {
             let included = if observes { "" } else { ", this one included" };

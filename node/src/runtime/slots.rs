@@ -25,11 +25,11 @@ pub(crate) struct Slots {
     replica: ReplicaId,
     watched: AtomicBool,
     writes: AtomicU64,
-    notes: Mutex<Notes>,
+    notes: Mutex<SlotNotes>,
 }
 
 #[derive(Default)]
-struct Notes {
+struct SlotNotes {
     asked: Option<Instant>,
     slots: BTreeMap<Sequence, TimedHistory>,
 }
@@ -45,7 +45,7 @@ impl TimedHistory {
     }
 }
 
-impl Notes {
+impl SlotNotes {
     /// The slot, unless it is older than all that are remembered.
     fn slot(&mut self, sequence: Sequence) -> Option<&mut TimedHistory> {
         if !self.slots.contains_key(&sequence) {
@@ -73,7 +73,7 @@ impl Slots {
         }
     }
 
-    fn notes(&self) -> MutexGuard<'_, Notes> {
+    fn notes(&self) -> MutexGuard<'_, SlotNotes> {
         self.notes.lock()
     }
 

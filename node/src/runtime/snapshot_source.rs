@@ -11,9 +11,9 @@ use parking_lot::Mutex;
 use std::sync::{Arc, Weak};
 
 /// The source of snapshots during one run; `None` after its end.
-pub(crate) struct SnapshotSource(Mutex<Option<Source>>);
+pub(crate) struct SnapshotSource(Mutex<Option<SnapshotSourceState>>);
 
-struct Source {
+struct SnapshotSourceState {
     ledger: LedgerHandle<RocksStorage>,
     /// The snapshots that are being read, at most one for each HTTP connection.
     streams: Vec<Weak<SnapshotStream>>,
@@ -25,7 +25,7 @@ pub(crate) struct SnapshotStream(Mutex<Option<SnapshotWriter<RocksStorage>>>);
 
 impl SnapshotSource {
     pub(crate) fn new(ledger: LedgerHandle<RocksStorage>) -> Self {
-        Self(Mutex::new(Some(Source { ledger, streams: Vec::new() })))
+        Self(Mutex::new(Some(SnapshotSourceState { ledger, streams: Vec::new() })))
     }
 
     /// The height of the newest state.

@@ -5,7 +5,7 @@
 //! busy, which carries everybody's packets. So that thread only notes a question. Each connection is given one answer
 //! of each kind per [`PACE`]. Questions that come in between wait; if too many wait, the oldest is forgotten.
 
-use super::Shared;
+use super::NodeState;
 use crate::storage::RocksStorage;
 use crate::transport::{ClientEndpointHandle, ConnectionId};
 use bytes::Bytes;
@@ -36,26 +36,26 @@ struct PendingQuestions {
     ends: Option<u64>,
     /// When the connection was last answered.
     answered: Option<Instant>,
-    /// Whether the connection is in `State::due`.
+    /// Whether the connection is in `StatusQueueState::due`.
     due: bool,
 }
 
 /// The questions of one connection that are to be answered now.
 #[derive(Debug, PartialEq, Eq)]
-struct Turn {
+struct DueQuestions {
     connection: ConnectionId,
     token: Option<u64>,
     ends: Option<u64>,
 }
 
 #[derive(Default)]
-struct State {
+struct StatusQueueState {
     lines: BTreeMap<ConnectionId, PendingQuestions>,
     due: BTreeSet<(Instant, ConnectionId)>,
     closed: bool,
 }
 
-impl State {
+impl StatusQueueState {
     fn ask(
         &mut self,
         connection: ConnectionId,
@@ -70,13 +70,17 @@ impl State {
         }
     }
 
-    fn take(&mut self, now: Instant) -> Vec<Turn> {
+    fn take(&mut self, now: Instant) -> Vec<DueQuestions> {
         let mut turns = Vec::new();
         while let Some((_, connection)) = self.due.first().copied().filter(|(at, _)| *at <= now) {
             self.due.pop_first();
             let Some(line) = self.lines.get_mut(&connection) else { continue };
             line.answered = Some(now);
-            turns.push(Turn { connection, token: line.tokens.pop_front(), ends: line.ends.take() });
+            turns.push(DueQuestions {
+                connection,
+                token: line.tokens.pop_front(),
+                ends: line.ends.take(),
+            });
             line.due = !line.tokens.is_empty();
             if line.due {
                 self.due.insert((now + PACE, connection));
@@ -94,12 +98,12 @@ impl State {
 /// The questions that wait; shared by reference.
 #[derive(Default)]
 pub(crate) struct StatusQueue {
-    state: Mutex<State>,
+    state: Mutex<StatusQueueState>,
     asked: Condvar,
 }
 
 impl StatusQueue {
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, StatusQueueState> {
         self.state.lock()
     }
 
@@ -141,7 +145,7 @@ impl StatusQueue {
     }
 
     /// Sleeps until questions are to be answered, and returns them. `None` when closed.
-    fn wait(&self) -> Option<Vec<Turn>> {
+    fn wait(&self) -> Option<Vec<DueQuestions>> {
         let mut state = self.lock();
         while !state.closed {
             let now = Instant::now();
@@ -161,7 +165,7 @@ impl StatusQueue {
 pub(crate) struct StatusThread {
     pub status_queue: Arc<StatusQueue>,
     pub reader: LedgerHandle<RocksStorage>,
-    pub shared: Arc<Shared>,
+    pub shared: Arc<NodeState>,
     pub clients: ClientEndpointHandle,
 }
 
@@ -175,7 +179,7 @@ impl StatusThread {
         }
     }
 
-    fn answer(&self, turns: Vec<Turn>) -> Result<(), StorageError> {
+    fn answer(&self, turns: Vec<DueQuestions>) -> Result<(), StorageError> {
         // Connections that ask for the same epochs share what is read and encoded.
         let mut ends: BTreeMap<u64, Bytes> = BTreeMap::new();
         for turn in turns {
@@ -220,13 +224,13 @@ mod tests {
         move |line| line.tokens.push_back(token)
     }
 
-    fn answer(connection: ConnectionId, token: Option<u64>, ends: Option<u64>) -> Turn {
-        Turn { connection, token, ends }
+    fn answer(connection: ConnectionId, token: Option<u64>, ends: Option<u64>) -> DueQuestions {
+        DueQuestions { connection, token, ends }
     }
 
     #[test]
     fn each_connection_gets_one_answer_of_each_kind_at_a_time_and_all_in_the_end() {
-        let mut state = State::default();
+        let mut state = StatusQueueState::default();
         let start = Instant::now();
         for token in 0..3 {
             state.ask(ALICE, start, status(token));

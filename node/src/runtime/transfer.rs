@@ -6,7 +6,7 @@
 
 use super::Failure;
 use super::executor_thread::Task;
-use super::inbox::{Inbox, Quota, Source, TURN_ITEMS};
+use super::inbox::{Inbox, InboxSource, Quota, TURN_ITEMS};
 use super::transfer_queue::{Event, TransferHandle};
 use crate::metrics::Metrics;
 use crate::storage::RocksStorage;
@@ -167,7 +167,7 @@ impl Worker {
                 }
                 // The queue refuses this only when the process is stopping.
                 TransferOutput::Ledger(task) => {
-                    let _ = self.executor.push(Source::Internal, 0, task.into());
+                    let _ = self.executor.push(InboxSource::Internal, 0, task.into());
                 }
                 TransferOutput::Note(note) => {
                     if let TransferNote::Snapshot(outcome) = &note {

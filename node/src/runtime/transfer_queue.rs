@@ -1,6 +1,6 @@
 //! The queue of the thread for state transfer, which the executor and the transport fill.
 
-use super::inbox::{Inbox, Source};
+use super::inbox::{Inbox, InboxSource};
 use crate::transport::Delivery;
 use bytes::Bytes;
 use conclave_consensus::host::TransferTask;
@@ -24,19 +24,19 @@ impl TransferHandle {
     /// Queues frames of a peer. They are dropped when the peer's share is full; whatever is lost is asked for again.
     pub(crate) fn frames(&self, from: ReplicaId, delivery: Delivery) {
         let bytes = delivery.frames.iter().map(Bytes::len).sum();
-        let _ = self.inbox.push(Source::Peer(from.0), bytes, Event::Frames(from, delivery));
+        let _ = self.inbox.push(InboxSource::Peer(from.0), bytes, Event::Frames(from, delivery));
     }
 
     pub(crate) fn up(&self, peer: ReplicaId) {
-        let _ = self.inbox.push(Source::Internal, 0, Event::Up(peer));
+        let _ = self.inbox.push(InboxSource::Internal, 0, Event::Up(peer));
     }
 
     pub(crate) fn down(&self, peer: ReplicaId) {
-        let _ = self.inbox.push(Source::Internal, 0, Event::Down(peer));
+        let _ = self.inbox.push(InboxSource::Internal, 0, Event::Down(peer));
     }
 
     /// Queues a task of the executor: something to fetch from peers, or to serve to them.
     pub(crate) fn task(&self, task: TransferTask) {
-        let _ = self.inbox.push(Source::Internal, 0, Event::Task(task));
+        let _ = self.inbox.push(InboxSource::Internal, 0, Event::Task(task));
     }
 }

@@ -7,8 +7,8 @@
 
 use super::Failure;
 use super::cells::ReplicaCell;
-use super::inbox::{Inbox, Portion, Quota, Source};
-use super::verify_queue::{VerifyQueue, Work};
+use super::inbox::{Inbox, InboxSource, Portion, Quota};
+use super::verify_queue::{VerifyQueue, VerifyWork};
 use crate::metrics::Metrics;
 use crate::transport::{AbuseBudget, Credit, Offence};
 use bytes::Bytes;
@@ -124,8 +124,8 @@ impl<E: Engine + 'static> Verify<E> {
             return;
         }
         let bytes = frame.len();
-        let work = Work::Peer(from, frame, credit.clone());
-        if self.queue.work.push(Source::Peer(from.0), bytes, work).is_err() {
+        let work = VerifyWork::Peer(from, frame, credit.clone());
+        if self.queue.work.push(InboxSource::Peer(from.0), bytes, work).is_err() {
             self.metrics.peer_dropped(from);
         }
     }
@@ -156,8 +156,8 @@ impl<E: Engine + 'static> Verify<E> {
             return true;
         }
         let bytes = request.wire_bytes();
-        let work = Work::Request(Box::new(request), executed);
-        self.queue.work.push(Source::Client(client), bytes, work).is_ok()
+        let work = VerifyWork::Request(Box::new(request), executed);
+        self.queue.work.push(InboxSource::Client(client), bytes, work).is_ok()
     }
 
     /// Ends the threads once the queue is empty.
@@ -175,12 +175,12 @@ impl<E: Engine + 'static> Verify<E> {
             self.busy.fetch_add(1, Ordering::Relaxed);
             for work in taken.drain(..) {
                 match work {
-                    Work::Peer(from, frame, credit) => {
+                    VerifyWork::Peer(from, frame, credit) => {
                         self.decode(from, &frame);
                         drop(credit);
                     }
-                    Work::Request(request, executed) => requests.push((*request, executed)),
-                    Work::Batch(batch) => self.check_batch(&batch),
+                    VerifyWork::Request(request, executed) => requests.push((*request, executed)),
+                    VerifyWork::Batch(batch) => self.check_batch(&batch),
                 }
             }
             if !requests.is_empty() {
@@ -193,7 +193,7 @@ impl<E: Engine + 'static> Verify<E> {
     /// Delivers an event to the replica. While more work waits here, the replica's own thread runs the step, and not
     /// this one. False when the replica's queue has no room for this source.
     #[must_use]
-    fn deliver(&self, source: Source, bytes: usize, event: ReplicaEvent<E::Message>) -> bool {
+    fn deliver(&self, source: InboxSource, bytes: usize, event: ReplicaEvent<E::Message>) -> bool {
         if self.queue.work.is_empty() {
             self.replica.step_in(source, bytes, event)
         } else {
@@ -206,7 +206,7 @@ impl<E: Engine + 'static> Verify<E> {
         match E::decode(&decode_context, from, frame) {
             Ok(message) => {
                 let event = ReplicaEvent::Input(Input::Message { from, message });
-                if !self.deliver(Source::Peer(from.0), frame.len(), event) {
+                if !self.deliver(InboxSource::Peer(from.0), frame.len(), event) {
                     self.metrics.peer_dropped(from);
                 }
             }
@@ -219,7 +219,7 @@ impl<E: Engine + 'static> Verify<E> {
                     let proven = ReplicaEvent::Input(Input::Proven(evidence.culprit));
                     self.accuse(evidence);
                     // If there is no room for it, the next proof against this peer brings the event again.
-                    let _ = self.deliver(Source::Peer(from.0), 1, proven);
+                    let _ = self.deliver(InboxSource::Peer(from.0), 1, proven);
                 }
             }
         }
@@ -228,7 +228,7 @@ impl<E: Engine + 'static> Verify<E> {
     /// Queues a proof to be kept. If its share of the queue is full it is dropped, because other proofs against the
     /// same replica are about to be kept.
     fn accuse(&self, evidence: Box<Evidence>) {
-        let culprit = Source::Accused(evidence.culprit.0);
+        let culprit = InboxSource::Accused(evidence.culprit.0);
         let _ = self.background.push(culprit, 1, BackgroundTask::Evidence(evidence));
     }
 
@@ -252,7 +252,7 @@ impl<E: Engine + 'static> Verify<E> {
                 tracing::debug!(client = %request.key().client, "refused a request's signature");
                 continue;
             }
-            let (source, bytes) = (Source::Client(request.key().client), request.wire_bytes());
+            let (source, bytes) = (InboxSource::Client(request.key().client), request.wire_bytes());
             if !self.deliver(source, bytes, ReplicaEvent::verified(request, executed)) {
                 self.metrics.requests_refused.inc();
             }
@@ -266,7 +266,7 @@ impl<E: Engine + 'static> Verify<E> {
             valid: self.queue.decode_context().check(batch),
         };
         // Internal events are refused only when the process is stopping.
-        let _ = self.deliver(Source::Internal, 0, ReplicaEvent::Input(checked));
+        let _ = self.deliver(InboxSource::Internal, 0, ReplicaEvent::Input(checked));
     }
 
     fn rejected(&self, from: ReplicaId, reason: &Reject) {

@@ -3,7 +3,7 @@
 //! The replica's thread publishes the context and adds batches, and knows nothing of the pool that serves the queue:
 //! see [`super::verify`].
 
-use super::inbox::{Inbox, Quota, Source};
+use super::inbox::{Inbox, InboxSource, Quota};
 use crate::transport::Credit;
 use bytes::Bytes;
 use conclave_engines::engine::{DecodeContext, Engine};
@@ -13,7 +13,7 @@ use parking_lot::RwLock;
 use std::sync::Arc;
 
 /// One thing to decode or to verify.
-pub(super) enum Work {
+pub(super) enum VerifyWork {
     /// A peer's frame; the credit is held until it is decoded.
     Peer(ReplicaId, Bytes, Arc<Credit>),
     /// A client's request, with the height at which the ledger had no answer, if it was asked.
@@ -24,7 +24,7 @@ pub(super) enum Work {
 
 /// The queue of the pool that verifies.
 pub(crate) struct VerifyQueue<E: Engine> {
-    pub(super) work: Inbox<Work>,
+    pub(super) work: Inbox<VerifyWork>,
     decode_context: RwLock<Arc<DecodeContext<E::Progress>>>,
 }
 
@@ -49,6 +49,6 @@ impl<E: Engine> VerifyQueue<E> {
     /// Queues a batch whose requests the engine wants checked; at most one for each batch body that it keeps.
     pub(crate) fn check(&self, batch: Arc<Batch>) {
         // The queue refuses this only when the process is stopping.
-        let _ = self.work.push(Source::Internal, 0, Work::Batch(batch));
+        let _ = self.work.push(InboxSource::Internal, 0, VerifyWork::Batch(batch));
     }
 }

@@ -24,30 +24,30 @@ const RECENT_MAX: usize = 64;
 /// The last change of view, and those that have begun.
 pub(crate) struct ViewChanges {
     replica: ReplicaId,
-    notes: Mutex<Notes>,
+    notes: Mutex<ViewChangeNotes>,
 }
 
 #[derive(Default)]
-struct Notes {
+struct ViewChangeNotes {
     epoch: Epoch,
     view: u64,
-    begun: BTreeMap<u64, Change>,
-    last: Option<Ended>,
+    begun: BTreeMap<u64, ViewChangeSteps>,
+    last: Option<EndedViewChange>,
     /// The engine's count of changes, and when it last grew.
     total: u64,
     times: VecDeque<Instant>,
 }
 
-struct Change {
+struct ViewChangeSteps {
     first: Instant,
     steps: BTreeMap<&'static str, BTreeMap<u16, u64>>,
 }
 
-struct Ended {
+struct EndedViewChange {
     epoch: Epoch,
     view: u64,
     at: Instant,
-    change: Change,
+    change: ViewChangeSteps,
 }
 
 impl ViewChanges {
@@ -58,7 +58,7 @@ impl ViewChanges {
     /// Notes a step that a replica took; `from` is `None` for this replica.
     pub(crate) fn step(&self, from: Option<ReplicaId>, step: ViewStep) {
         let mut notes = self.notes.lock();
-        let Some(Change { first, steps }) = notes.change_to(step.view) else { return };
+        let Some(ViewChangeSteps { first, steps }) = notes.change_to(step.view) else { return };
         let sender = from.unwrap_or(self.replica).0;
         let now = || u64::try_from(first.elapsed().as_micros()).unwrap_or(u64::MAX);
         steps.entry(step.message).or_default().entry(sender).or_insert_with(now);
@@ -71,7 +71,7 @@ impl ViewChanges {
         notes.begun.retain(|to, _| same_epoch && *to >= view);
         (notes.epoch, notes.view) = (epoch, view);
         if votes && let Some(change) = notes.begun.remove(&view) {
-            notes.last = Some(Ended { epoch, view, at: Instant::now(), change });
+            notes.last = Some(EndedViewChange { epoch, view, at: Instant::now(), change });
         }
     }
 
@@ -92,7 +92,7 @@ impl ViewChanges {
     /// The last change that has ended.
     pub(crate) fn last(&self) -> Option<ViewChangeHistory> {
         let notes = self.notes.lock();
-        let Ended { epoch, view, at, change } = notes.last.as_ref()?;
+        let EndedViewChange { epoch, view, at, change } = notes.last.as_ref()?;
         let steps = change.steps.iter().map(|(name, times)| ((*name).to_owned(), times.clone()));
         Some(ViewChangeHistory {
             epoch: epoch.0,
@@ -103,15 +103,15 @@ impl ViewChanges {
     }
 }
 
-impl Notes {
+impl ViewChangeNotes {
     /// The change to this view, unless it is long over or too far ahead.
-    fn change_to(&mut self, view: u64) -> Option<&mut Change> {
+    fn change_to(&mut self, view: u64) -> Option<&mut ViewChangeSteps> {
         let last = self.last.as_mut().filter(|last| (last.epoch, last.view) == (self.epoch, view));
         if let Some(last) = last {
             return (last.at.elapsed() < LATE).then_some(&mut last.change);
         }
         let is_near = (self.view..=self.view.saturating_add(VIEWS_AHEAD)).contains(&view);
-        let begin = || Change { first: Instant::now(), steps: BTreeMap::new() };
+        let begin = || ViewChangeSteps { first: Instant::now(), steps: BTreeMap::new() };
         is_near.then(|| self.begun.entry(view).or_insert_with(begin))
     }
 }

@@ -6,7 +6,7 @@
 //! connection take turns in the order in which they came.
 
 use crate::transport::ConnectionId;
-use conclave_consensus::server::reads::{Read, Reads};
+use conclave_consensus::server::reads::{QueuedRead, Reads};
 use conclave_protocol::frames::read_wire::Consistency;
 use conclave_protocol::types::{ReadToken, Sequence};
 use std::collections::{BTreeMap, VecDeque};
@@ -22,10 +22,10 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 pub(crate) struct WaitingReads {
     /// Keeps the reads themselves, so that its limits hold for them as well.
     reads: Arc<Reads<ConnectionId>>,
-    waiting: BTreeMap<ConnectionId, VecDeque<Waiting>>,
+    waiting: BTreeMap<ConnectionId, VecDeque<WaitingRead>>,
 }
 
-struct Waiting {
+struct WaitingRead {
     token: ReadToken,
     /// The token that the client chose.
     question: u64,
@@ -46,9 +46,9 @@ impl WaitingReads {
     /// Returns the read itself when too many of its client wait.
     pub(crate) fn add(
         &mut self,
-        read: Read<ConnectionId>,
+        read: QueuedRead<ConnectionId>,
         height: Sequence,
-    ) -> Result<(), Read<ConnectionId>> {
+    ) -> Result<(), QueuedRead<ConnectionId>> {
         let question = read.question.token;
         let from = match read.question.consistency {
             Consistency::Linearizable => height,
@@ -57,7 +57,7 @@ impl WaitingReads {
         let waiting = self.waiting.entry(read.connection).or_default();
         if waiting.iter().all(|it| it.question != question) {
             let token = self.reads.ask(read)?;
-            waiting.push_back(Waiting { token, question, from, since: Instant::now() });
+            waiting.push_back(WaitingRead { token, question, from, since: Instant::now() });
         }
         Ok(())
     }
@@ -70,7 +70,7 @@ impl WaitingReads {
         self.waiting.retain(|connection, waiting| {
             let room = has_room(*connection);
             while room != Some(false)
-                && let Some(Waiting { token, from, since, .. }) = waiting.pop_front()
+                && let Some(WaitingRead { token, from, since, .. }) = waiting.pop_front()
             {
                 if room.is_some() && since.elapsed() < WAIT_MAX {
                     reads.ready(token, from);
@@ -93,11 +93,11 @@ mod tests {
 
     const HEIGHT: Sequence = Sequence(7);
 
-    fn read(connection: u64, token: u64) -> Read<ConnectionId> {
+    fn read(connection: u64, token: u64) -> QueuedRead<ConnectionId> {
         let question =
             Question { token, consistency: Consistency::Linearizable, operations: vec![1] };
         let client = PublicKey::from_bytes([1; 32]);
-        Read { connection: ConnectionId(connection), client, question }
+        QueuedRead { connection: ConnectionId(connection), client, question }
     }
 
     fn next(reads: &Reads<ConnectionId>) -> Option<(u64, u64)> {

@@ -1,6 +1,6 @@
 //! Names an application that does not return. It cannot end the run, for which [`Activity`] gives the reason.
 
-use conclave_ledger::applications::{Activity, Running};
+use conclave_ledger::applications::{ActiveRun, Activity};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,11 +11,11 @@ const RUN_TIME_MAX: Duration = Duration::from_secs(3);
 /// Watches the executor's runs of applications from another thread.
 pub(crate) struct Watchdog {
     activity: Arc<Activity>,
-    seen: Mutex<Option<Seen>>,
+    seen: Mutex<Option<ObservedRun>>,
 }
 
 /// The run that the last tick found.
-struct Seen {
+struct ObservedRun {
     number: u64,
     since: Instant,
     trouble: Option<String>,
@@ -31,10 +31,10 @@ impl Watchdog {
         let mut seen = self.seen.lock();
         let current = self.activity.current();
         seen.take_if(|seen| current.is_none_or(|(number, _)| number != seen.number));
-        let Some((number, Running { application, version, height, client })) = current else {
+        let Some((number, ActiveRun { application, version, height, client })) = current else {
             return;
         };
-        let seen = seen.get_or_insert(Seen { number, since: now, trouble: None });
+        let seen = seen.get_or_insert(ObservedRun { number, since: now, trouble: None });
         if seen.trouble.is_none() && now.duration_since(seen.since) >= RUN_TIME_MAX {
             tracing::error!(application, version, height = height.0, %client, "an application does not return");
             seen.trouble = Some(format!(
@@ -61,7 +61,7 @@ mod tests {
         let activity = Arc::new(Activity::default());
         let (watchdog, start) = (Watchdog::new(activity.clone()), Instant::now());
         let client = PublicKey::from_bytes([1; 32]);
-        let running = Running { application: "bank", version: 2, height: Sequence(7), client };
+        let running = ActiveRun { application: "bank", version: 2, height: Sequence(7), client };
         for step in 0..3 {
             activity.during(running, || watchdog.tick(start + step * RUN_TIME_MAX));
             assert_eq!(watchdog.trouble(), None);

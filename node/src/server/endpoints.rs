@@ -2,10 +2,10 @@
 //! handle them.
 
 use super::{Node, NodeError};
-use crate::metrics::Sent;
+use crate::metrics::SentTraffic;
 use crate::runtime::clocks::wall;
 use crate::runtime::home::introduction;
-use crate::runtime::inbox::{Inbox, Source};
+use crate::runtime::inbox::{Inbox, InboxSource};
 use crate::runtime::ingress::Ingress;
 use crate::runtime::peer_directory::PeerSources;
 use crate::runtime::transfer::Transfer;
@@ -72,7 +72,8 @@ pub(super) fn start_mesh<E: Engine + 'static>(
         PeerEvent::Up(peer) => {
             tracing::info!(%peer, "connected");
             transfer.up(peer);
-            let _ = replica.push(Source::Internal, 0, ReplicaEvent::Input(Input::Connected(peer)));
+            let _ =
+                replica.push(InboxSource::Internal, 0, ReplicaEvent::Input(Input::Connected(peer)));
         }
         PeerEvent::Down(peer) => {
             tracing::info!(%peer, "disconnected");
@@ -133,9 +134,9 @@ pub(super) fn start_clients(
     Ok(handle)
 }
 
-pub(super) fn sent(mesh: &PeerMeshHandle, clients: &ClientEndpointHandle) -> Sent {
+pub(super) fn sent(mesh: &PeerMeshHandle, clients: &ClientEndpointHandle) -> SentTraffic {
     let clients = clients.counters();
-    let mut sent = Sent { bytes: clients.bytes_sent, frames: clients.frames_sent };
+    let mut sent = SentTraffic { bytes: clients.bytes_sent, frames: clients.frames_sent };
     for peer in mesh.peer_counters().values() {
         sent.bytes += peer.bytes_sent;
         sent.frames += peer.frames_sent;

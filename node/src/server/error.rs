@@ -2,7 +2,7 @@
 
 use crate::commands::open_exit_code;
 use crate::journal::JournalError;
-use crate::storage::{Cause, OpenError};
+use crate::storage::{OpenError, StorageCause};
 use crate::transport::TransportError;
 use conclave_config::{ConfigError, ExitCode};
 use conclave_ledger::executor::OpenError as LedgerError;
@@ -72,10 +72,10 @@ pub enum NodeError {
 
 /// Returns advice for a failure of the storage, of which only the text is known.
 fn advice(reason: &str) -> &'static str {
-    let cause = Cause::quoted_in(reason);
+    let cause = StorageCause::quoted_in(reason);
     if let Some(advice) = cause.remedy() {
         advice
-    } else if cause == Cause::Damage {
+    } else if cause == StorageCause::Damage {
         "check the disk, and if it is the ledger that is damaged, move data/ledger away and leave data/journal in place \
          (`conclave-node repair set-ledger-aside`)"
     } else {

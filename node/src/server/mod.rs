@@ -25,7 +25,7 @@ pub use error::NodeError;
 
 use crate::metrics::Metrics;
 use crate::runtime::clocks::wall;
-use crate::runtime::{Ended, Failure};
+use crate::runtime::{Failure, StopReason};
 use crate::storage::{RocksStorage, SharedResources};
 use crate::{http, machine};
 use conclave_config::home::node_config::NodeHome;
@@ -46,7 +46,7 @@ use sd_notify::NotifyState;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
-use threads::{Start, Threads};
+use threads::{RunParts, Threads};
 
 /// Asks a running node to stop, from any thread.
 #[derive(Clone, Default)]
@@ -58,14 +58,14 @@ impl Shutdown {
         let mut slot = self.0.lock();
         slot.0 = true;
         if let Some(failure) = &slot.1 {
-            failure.end(Ended::Stopped);
+            failure.end(StopReason::Stopped);
         }
     }
 
     fn watch(&self, failure: &Arc<Failure>) {
         let mut slot = self.0.lock();
         if slot.0 {
-            failure.end(Ended::Stopped);
+            failure.end(StopReason::Stopped);
         }
         slot.1 = Some(failure.clone());
     }
@@ -172,19 +172,19 @@ pub fn run<E: Engine + 'static>(
     node.metrics.disk.watch(node.data.clone())?;
     loop {
         match node.run_once(ports, shutdown, rolled_back.take(), &start)? {
-            Ended::Stopped => return Ok(()),
-            Ended::Removed => {
+            StopReason::Stopped => return Ok(()),
+            StopReason::Removed => {
                 tracing::warn!("the cluster has removed this replica, so it stops for good");
                 return Ok(());
             }
-            Ended::EntryChanged(member) => {
+            StopReason::EntryChanged(member) => {
                 ports = node.take_entry(*member)?;
                 continue;
             }
-            Ended::RolledBack(reason) => rolled_back = Some(reason),
-            Ended::Storage(reason) => return Err(NodeError::DiskFailed(reason)),
-            Ended::Panicked(thread) => return Err(NodeError::Panicked(thread)),
-            Ended::Halted(reason) => {
+            StopReason::RolledBack(reason) => rolled_back = Some(reason),
+            StopReason::Storage(reason) => return Err(NodeError::DiskFailed(reason)),
+            StopReason::Panicked(thread) => return Err(NodeError::Panicked(thread)),
+            StopReason::Halted(reason) => {
                 if !node.consent_after_halt(&reason, version)? {
                     return Err(NodeError::Halted(reason));
                 }
@@ -270,7 +270,7 @@ impl Node {
         shutdown: &Shutdown,
         rolled_back: Option<String>,
         start: &EngineStart<E>,
-    ) -> Result<Ended, NodeError> {
+    ) -> Result<StopReason, NodeError> {
         let failure = Arc::new(Failure::default());
         shutdown.watch(&failure);
         let distrusted = rolled_back.is_some();
@@ -308,7 +308,7 @@ impl Node {
             // Treated like a journal that was rolled back: the next run begins with a new one. If the engine cannot
             // recover from that one either, the node stops.
             Err(Unrecoverable::Journal(reason)) if !distrusted => {
-                return Ok(Ended::RolledBack(reason));
+                return Ok(StopReason::RolledBack(reason));
             }
             Err(Unrecoverable::Journal(reason) | Unrecoverable::Ledger(reason)) => {
                 return Err(NodeError::Recover(reason));
@@ -322,7 +322,7 @@ impl Node {
         ledger.record_replica(&self.key.public())?;
         tracing::info!(height = executor.height().0, engine = %engine, independent = self.is_independent, "recovered");
         let hands_over = start.hands_over;
-        let start = Start {
+        let start = RunParts {
             ports,
             engine,
             recovered,
@@ -342,23 +342,26 @@ impl Node {
         &self,
         threads: Threads<M>,
         ledger: &RocksStorage,
-    ) -> Result<Ended, NodeError> {
+    ) -> Result<StopReason, NodeError> {
         tell_systemd(NotifyState::Ready);
         let ended = readiness_log::until_ended(&threads.shared);
         tracing::info!(?ended, "stopping");
-        let goes_on = matches!(ended, Ended::RolledBack(_) | Ended::EntryChanged(_));
+        let goes_on = matches!(ended, StopReason::RolledBack(_) | StopReason::EntryChanged(_));
         if !goes_on {
             // Once told that a service is stopping, systemd kills it if it does not end in time.
             tell_systemd(NotifyState::Stopping);
         }
-        if matches!(ended, Ended::Stopped | Ended::Removed) {
+        if matches!(ended, StopReason::Stopped | StopReason::Removed) {
             threads.flush_archive();
         }
-        let clean = matches!(ended, Ended::Stopped | Ended::EntryChanged(_) | Ended::Removed);
+        let clean = matches!(
+            ended,
+            StopReason::Stopped | StopReason::EntryChanged(_) | StopReason::Removed
+        );
         let stopped = threads.stop(self, clean);
         // If the storage failed or a thread panicked, that is reported, and not an error of the stop that follows from
         // it.
-        if !matches!(ended, Ended::Storage(_) | Ended::Panicked(_)) {
+        if !matches!(ended, StopReason::Storage(_) | StopReason::Panicked(_)) {
             stopped?;
             ledger.flush()?;
         }

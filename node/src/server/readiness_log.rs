@@ -1,6 +1,6 @@
 //! Writes to the log what `/readyz` says, for an operator who has only the log, or investigates afterwards.
 
-use crate::runtime::{Ended, Shared};
+use crate::runtime::{NodeState, StopReason};
 use std::time::Duration;
 
 /// The time between two checks.
@@ -11,7 +11,7 @@ const FIRST: u64 = 5;
 const REPEAT: u64 = 300;
 
 /// Waits for the end of the run.
-pub(super) fn until_ended(shared: &Shared) -> Ended {
+pub(super) fn until_ended(shared: &NodeState) -> StopReason {
     let mut looks = 0;
     loop {
         if let Some(ended) = shared.failure.wait_for(PAUSE) {

@@ -16,14 +16,14 @@ use crate::runtime::executor_thread::Task;
 use crate::runtime::feeds::FeedThread;
 use crate::runtime::home::KnownMembers;
 use crate::runtime::home_queue::HomeHandle;
-use crate::runtime::inbox::Source;
-use crate::runtime::leadership::{Cause, Leadership};
+use crate::runtime::inbox::InboxSource;
+use crate::runtime::leadership::{HandOverCause, Leadership};
 use crate::runtime::peer_directory::PeerDirectory;
 use crate::runtime::scans::ScanThread;
 use crate::runtime::status_queue::StatusQueue;
 use crate::runtime::transfer::Transfer;
 use crate::runtime::verify::Verify;
-use crate::runtime::{Failure, Shared};
+use crate::runtime::{Failure, NodeState};
 use crate::storage::RocksStorage;
 use crate::transport::{
     AbuseBudget, ClientEndpointHandle, PeerMeshHandle, TransportError, TransportThread,
@@ -52,7 +52,7 @@ pub(super) struct Threads<M> {
     transfer: Transfer,
     verify: Vec<Thread<()>>,
     queues: Queues<M>,
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<NodeState>,
     replica: Thread<JournalThread>,
     executor: Thread<()>,
     background: Thread<()>,
@@ -81,17 +81,17 @@ fn verify<E: Engine + 'static>(
 /// Returns a function that asks the replica's thread to end at once.
 fn stop_replica<M: Send + 'static>(queues: &Queues<M>) -> impl Fn() + Send + 'static {
     let inbox = queues.replica.clone();
-    move || drop(inbox.push(Source::Internal, 0, ReplicaEvent::Stop { clean: false }))
+    move || drop(inbox.push(InboxSource::Internal, 0, ReplicaEvent::Stop { clean: false }))
 }
 
 /// Returns a function that asks the executor's thread to end.
 fn stop_executor<M>(queues: &Queues<M>) -> impl Fn() + Send + use<M> {
     let inbox = queues.executor.clone();
-    move || drop(inbox.push(Source::Internal, 0, Task::Stop))
+    move || drop(inbox.push(InboxSource::Internal, 0, Task::Stop))
 }
 
 /// The parts from which one run is started.
-pub(super) struct Start<E: Engine> {
+pub(super) struct RunParts<E: Engine> {
     pub(super) ports: Ports,
     pub(super) engine: E,
     pub(super) recovered: Vec<Effect<E::Message>>,
@@ -107,10 +107,10 @@ pub(super) struct Start<E: Engine> {
 impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
     pub(super) fn start<E: Engine<Message = M> + 'static>(
         node: &Node,
-        start: Start<E>,
+        start: RunParts<E>,
         failure: &Arc<Failure>,
     ) -> Result<Self, NodeError> {
-        let Start { ports, engine, recovered, executor, ledger, journal, known, .. } = start;
+        let RunParts { ports, engine, recovered, executor, ledger, journal, known, .. } = start;
         let (home, events) = HomeHandle::new();
         let queues: Queues<M> = Queues::new(home);
         let status = Arc::new(Mutex::new(engine.status()));
@@ -212,7 +212,7 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
         }
         let leads =
             has_leader && self.shared.leader() == Some(node.id) && self.shared.members.voters() > 1;
-        let outcome = leadership.hand_over(Cause::Stop);
+        let outcome = leadership.hand_over(HandOverCause::Stop);
         // If this replica stopped at once, the others would replace it after about this time.
         let limits = &self.shared.members.roster().configuration.limits;
         wait_until(Duration::from_millis(limits.view_change_timeout_ms), || !outcome.is_empty());
@@ -248,7 +248,7 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
         for thread in self.verify {
             thread.end()?;
         }
-        let _ = self.queues.replica.push(Source::Internal, 0, ReplicaEvent::Stop { clean });
+        let _ = self.queues.replica.push(InboxSource::Internal, 0, ReplicaEvent::Stop { clean });
         let journal = self.replica.end()?;
         drop(journal.stop()?);
         self.executor.end()?;
@@ -269,7 +269,7 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
 fn start_scans<M>(
     queues: &Queues<M>,
     clients: &ClientEndpointHandle,
-    shared: &Arc<Shared>,
+    shared: &Arc<NodeState>,
 ) -> std::io::Result<Thread<()>> {
     let queue = queues.scans.clone();
     let scans =
@@ -282,7 +282,7 @@ fn start_feeds<M>(
     queues: &Queues<M>,
     ledger: LedgerHandle<RocksStorage>,
     clients: &ClientEndpointHandle,
-    shared: &Arc<Shared>,
+    shared: &Arc<NodeState>,
 ) -> std::io::Result<Thread<()>> {
     let (queue, clients) = (queues.feeds.clone(), clients.clone());
     let feeds = FeedThread { queue: queue.clone(), ledger, clients, shared: shared.clone() };

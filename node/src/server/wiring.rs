@@ -5,7 +5,7 @@ use super::queues::Queues;
 use super::{Node, NodeError};
 use crate::journal::{Journal, JournalThread};
 use crate::machine::Machine;
-use crate::metrics::{Progress, Sent};
+use crate::metrics::{ProgressGauges, SentTraffic};
 use crate::process;
 use crate::runtime::background::Background;
 use crate::runtime::block_times::BlockTimes;
@@ -17,7 +17,7 @@ use crate::runtime::executor_thread::ExecutorThread;
 use crate::runtime::home::survey::Survey;
 use crate::runtime::home::{HomeThread, KnownMembers, Lockout};
 use crate::runtime::home_queue::HomeEvent;
-use crate::runtime::inbox::Source;
+use crate::runtime::inbox::InboxSource;
 use crate::runtime::ingress::Ingress;
 use crate::runtime::keeping_up::KeepingUp;
 use crate::runtime::lease::Lease;
@@ -36,7 +36,7 @@ use crate::runtime::verify::Verify;
 use crate::runtime::view_changes::ViewChanges;
 use crate::runtime::waiting_reads::WaitingReads;
 use crate::runtime::watchdog::Watchdog;
-use crate::runtime::{Failure, Leadership, Shared};
+use crate::runtime::{Failure, Leadership, NodeState};
 use crate::storage::{Kind, RocksStorage};
 use crate::transport::{
     AbuseBudget, ClientEndpointHandle, ConnectionId, PeerCounters, PeerMeshHandle,
@@ -69,7 +69,7 @@ pub(super) fn ingress<E: Engine + 'static>(
     replica_cell: &Arc<ReplicaCell<E>>,
     queues: &Queues<E::Message>,
     status_queue: &Arc<StatusQueue>,
-    shared: &Arc<Shared>,
+    shared: &Arc<NodeState>,
 ) -> Ingress {
     let limits = &shared.members.roster().configuration.limits;
     let (submit, replica_cell) = (verify.clone(), replica_cell.clone());
@@ -80,7 +80,7 @@ pub(super) fn ingress<E: Engine + 'static>(
         reads: queues.reads.clone(),
         ask_engine: Box::new(move |client, read| {
             let event = ReplicaEvent::Input(Input::Read(read));
-            replica_cell.step_in(Source::Client(client), 0, event)
+            replica_cell.step_in(InboxSource::Client(client), 0, event)
         }),
         status_queue: status_queue.clone(),
         browse_queue: queues.browse.clone(),
@@ -94,7 +94,7 @@ pub(super) fn status_thread(
     status_queue: &Arc<StatusQueue>,
     executor: &Executor<RocksStorage, Machine>,
     clients: &ClientEndpointHandle,
-    shared: &Arc<Shared>,
+    shared: &Arc<NodeState>,
 ) -> StatusThread {
     StatusThread {
         status_queue: status_queue.clone(),
@@ -109,7 +109,7 @@ pub(super) fn browse_thread<M>(
     queues: &Queues<M>,
     executor: &Executor<RocksStorage, Machine>,
     clients: &ClientEndpointHandle,
-    shared: &Arc<Shared>,
+    shared: &Arc<NodeState>,
 ) -> Result<BrowseThread, NodeError> {
     Ok(BrowseThread {
         queue: queues.browse.clone(),
@@ -125,7 +125,7 @@ pub(super) fn past_thread<M>(
     ledger: &Arc<RocksStorage>,
     executor: &Executor<RocksStorage, Machine>,
     clients: &ClientEndpointHandle,
-    shared: &Arc<Shared>,
+    shared: &Arc<NodeState>,
 ) -> Result<PastThread, NodeError> {
     let server = PastServer::open(executor.reader(), ledger.clone())?;
     Ok(PastThread::new(
@@ -142,7 +142,7 @@ pub(super) fn background<E: Engine>(
     ledger: Arc<RocksStorage>,
     executor: &Executor<RocksStorage, Machine>,
     mesh: &PeerMeshHandle,
-    shared: &Arc<Shared>,
+    shared: &Arc<NodeState>,
 ) -> Result<Background<E>, NodeError> {
     let chain =
         EpochChain::new(&node.genesis).map_err(|error| std::io::Error::other(error.to_string()))?;
@@ -170,7 +170,7 @@ pub(super) fn executor_thread<E: Engine + 'static>(
     queues: &Queues<E::Message>,
     ingress: Arc<IngressHost<ConnectionId>>,
     (mesh, clients): (&PeerMeshHandle, &ClientEndpointHandle),
-    shared: &Arc<Shared>,
+    shared: &Arc<NodeState>,
     transfer: &Transfer,
 ) -> ExecutorThread<E::Message> {
     let resubmit = verify.clone();
@@ -353,7 +353,7 @@ pub(super) fn start_journal<E: Engine + 'static>(
     let completion = move |number| {
         // Moves `watch` into this closure, which the journal's thread owns and drops when it ends.
         let _ = &watch;
-        let _ = written.step_in(Source::Internal, 0, ReplicaEvent::Written(number));
+        let _ = written.step_in(InboxSource::Internal, 0, ReplicaEvent::Written(number));
     };
     let journal = JournalThread::spawn(journal, metrics, completion, abort)?;
     replica.set_journal(journal.help());
@@ -395,11 +395,11 @@ pub(super) fn share(
     traffic: &HandleCell<(PeerMeshHandle, ClientEndpointHandle)>,
     failure: &Arc<Failure>,
     abuse_budget: Arc<AbuseBudget>,
-) -> Arc<Shared> {
+) -> Arc<NodeState> {
     let clocks = Arc::new(clocks(node, traffic, &members, ends.rejoined(node.id)));
     let (connections, endpoints, traffic) = (traffic.clone(), traffic.clone(), traffic.clone());
     node.metrics.evidence.set(i64::try_from(accusations.len()).unwrap_or(i64::MAX));
-    Arc::new(Shared {
+    Arc::new(NodeState {
         replica: node.id,
         organization: node.member.organization.clone(),
         key: node.key.verifying(),
@@ -407,7 +407,7 @@ pub(super) fn share(
         is_independent: node.is_independent,
         protocol: node.protocol,
         metrics: node.metrics.clone(),
-        progress: Progress::default(),
+        progress: ProgressGauges::default(),
         status: status.clone(),
         accusations: Mutex::new(accusations),
         members,
@@ -417,7 +417,7 @@ pub(super) fn share(
             endpoints.get().map(|(mesh, clients)| (mesh.counters(), clients.counters()))
         }),
         small_socket_buffers: node.small_socket_buffers.get().copied(),
-        sent: Box::new(move || traffic.get().map_or(Sent::default(), |(m, c)| sent(&m, &c))),
+        sent: Box::new(move || traffic.get().map_or(SentTraffic::default(), |(m, c)| sent(&m, &c))),
         abuse_budget,
         used: Mutex::default(),
         failure: failure.clone(),
@@ -488,13 +488,16 @@ pub(super) fn resume<M>(
     failure: &Arc<Failure>,
 ) -> Result<(), NodeError> {
     for job in executor.pending_checkpoints()? {
-        let _ =
-            queues.background.push(Source::Internal, 0, BackgroundTask::Checkpoint(Box::new(job)));
+        let _ = queues.background.push(
+            InboxSource::Internal,
+            0,
+            BackgroundTask::Checkpoint(Box::new(job)),
+        );
     }
     if let Some(certificate) = executor.diverged().cloned() {
         failure.diverged(certificate.checkpoint.height);
         let task = LedgerTask::Fetch(certificate.checkpoint.height);
-        let _ = queues.executor.push(Source::Internal, 0, task.into());
+        let _ = queues.executor.push(InboxSource::Internal, 0, task.into());
     }
     Ok(())
 }

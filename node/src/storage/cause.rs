@@ -2,7 +2,7 @@
 
 /// The cause of a storage error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Cause {
+pub(crate) enum StorageCause {
     /// Only a newer RocksDB understands a file.
     NewerRocksDb,
     /// A file is damaged.
@@ -19,7 +19,7 @@ pub(crate) enum Cause {
     Other,
 }
 
-impl Cause {
+impl StorageCause {
     /// The cause that RocksDB or the system names in these words.
     pub(crate) fn of(reason: &str) -> Self {
         if reason.starts_with("Not implemented:") || is_of_newer_rocksdb(reason) {
@@ -92,26 +92,32 @@ mod tests {
     #[test]
     fn the_kind_of_an_error_counts_and_not_the_words_in_its_path() {
         for (reason, cause) in [
-            ("Corruption: block checksum mismatch in /a/7.sst", Cause::Damage),
-            ("Corruption: Unknown Footer version", Cause::NewerRocksDb),
-            ("IO error: While lock file: /a/LOCK: Resource temporarily unavailable", Cause::Locked),
-            ("IO error: While lock file: /a/LOCK: No locks available", Cause::Other),
-            ("IO error: While open: /a/7.sst: No such file or directory", Cause::MissingFile),
-            ("IO error: While open: /lock/7.sst: Too many open files", Cause::TooManyFiles),
-            ("No space left on device (os error 28)", Cause::NoSpace),
-            ("IO error: While open: /Corruption: Permission denied", Cause::Other),
+            ("Corruption: block checksum mismatch in /a/7.sst", StorageCause::Damage),
+            ("Corruption: Unknown Footer version", StorageCause::NewerRocksDb),
+            (
+                "IO error: While lock file: /a/LOCK: Resource temporarily unavailable",
+                StorageCause::Locked,
+            ),
+            ("IO error: While lock file: /a/LOCK: No locks available", StorageCause::Other),
+            (
+                "IO error: While open: /a/7.sst: No such file or directory",
+                StorageCause::MissingFile,
+            ),
+            ("IO error: While open: /lock/7.sst: Too many open files", StorageCause::TooManyFiles),
+            ("No space left on device (os error 28)", StorageCause::NoSpace),
+            ("IO error: While open: /Corruption: Permission denied", StorageCause::Other),
         ] {
-            assert_eq!(Cause::of(reason), cause, "{reason}");
+            assert_eq!(StorageCause::of(reason), cause, "{reason}");
         }
         assert_eq!(
-            Cause::quoted_in("storage read failed at /a: Corruption: bad block"),
-            Cause::Damage
+            StorageCause::quoted_in("storage read failed at /a: Corruption: bad block"),
+            StorageCause::Damage
         );
     }
 
     #[test]
     fn a_shortage_that_is_reported_as_damage_gets_the_advice_for_a_shortage() {
         let reason = "Corruption: IO error: While open: /a/7.sst: Too many open files";
-        assert_eq!(Cause::quoted_in(reason), Cause::TooManyFiles);
+        assert_eq!(StorageCause::quoted_in(reason), StorageCause::TooManyFiles);
     }
 }

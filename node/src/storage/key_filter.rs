@@ -30,7 +30,7 @@ const BYTES_PER_MISS: u64 = 4 << 10;
 
 /// The keys that the store of one ledger may have.
 pub(super) struct KeyFilter {
-    shared: Arc<Shared>,
+    shared: Arc<KeyFilterState>,
     db: Arc<Database>,
     /// How often RocksDB was asked in vain, and at which count the older keys are read.
     misses: AtomicU64,
@@ -38,7 +38,7 @@ pub(super) struct KeyFilter {
     reader: OnceLock<JoinHandle<()>>,
 }
 
-struct Shared {
+struct KeyFilterState {
     filter: ShardedFilter,
     /// Whether the filter also has the keys that were there at the start.
     is_complete: AtomicBool,
@@ -53,7 +53,7 @@ struct ShardedFilter {
 impl KeyFilter {
     /// Begins with a ledger that was just opened, and that only this process writes.
     pub(super) fn of(db: &Arc<Database>) -> Self {
-        let shared = Shared {
+        let shared = KeyFilterState {
             filter: ShardedFilter::new(),
             is_complete: mistake("older-keys-unknown").into(),
             is_dropped: false.into(),
@@ -96,7 +96,7 @@ impl KeyFilter {
     }
 }
 
-impl Shared {
+impl KeyFilterState {
     /// If a row cannot be read, the filter stays incomplete and lookups keep asking RocksDB, which reports the damage.
     fn read_all(&self, db: &Database) {
         let Ok(store) = table_handle(db, Table::Store) else { return };

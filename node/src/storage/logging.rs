@@ -18,10 +18,10 @@ type Done = Result<(), StorageError>;
 
 /// Whether a ledger's writes are logged. Its lock covers each write, so that none is made in a mode that has ended.
 #[derive(Default)]
-pub(super) struct Logging(Mutex<State>);
+pub(super) struct Logging(Mutex<LoggingState>);
 
 #[derive(Default)]
-struct State {
+struct LoggingState {
     is_off: bool,
     unsynced_bytes: usize,
     /// Whether anything was written since [`Logging::resume_if_idle`] last looked.
@@ -65,7 +65,7 @@ impl Logging {
     }
 }
 
-impl State {
+impl LoggingState {
     fn resume(&mut self, flush: impl FnOnce() -> Done) -> Done {
         if !mistake("log-resumes-without-flush") {
             flush()?;

@@ -60,7 +60,7 @@ pub(crate) mod replacement;
 mod snapshot;
 mod write_buffer;
 
-pub(crate) use cause::Cause;
+pub(crate) use cause::StorageCause;
 pub use disk::LedgerDisk;
 pub(crate) use disk::{does_not_answer, free_bytes};
 pub(crate) use layered::Layered;
@@ -418,8 +418,8 @@ impl RocksStorage {
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn usage(&self) -> Result<Usage, StorageError> {
-        let mut usage = Usage::default();
+    pub fn usage(&self) -> Result<StorageUsage, StorageError> {
+        let mut usage = StorageUsage::default();
         for handle in self.handles()? {
             for (property, total) in [
                 ("rocksdb.cur-size-all-mem-tables", &mut usage.memtable_bytes),
@@ -545,7 +545,7 @@ impl RocksStorage {
 
 /// Memory and disk space that an instance takes. Bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Usage {
+pub struct StorageUsage {
     /// Unflushed writes, in memory.
     pub memtable_bytes: u64,
     /// Table files.

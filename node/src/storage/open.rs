@@ -1,6 +1,6 @@
 //! Creates and opens instances, and tells apart the reasons why one cannot be opened.
 
-use super::cause::Cause;
+use super::cause::StorageCause;
 use super::families::Database;
 use super::options::{self, OpenMode};
 use super::pinned::PinnedFiles;
@@ -92,7 +92,9 @@ pub enum OpenError {
 }
 
 fn after(reason: &str) -> String {
-    Cause::quoted_in(reason).remedy().map_or_else(String::new, |advice| format!("; {advice}"))
+    StorageCause::quoted_in(reason)
+        .remedy()
+        .map_or_else(String::new, |advice| format!("; {advice}"))
 }
 
 /// Says what creates an instance of this kind.
@@ -143,7 +145,7 @@ impl RocksStorage {
         resources: &SharedResources,
         fill: impl FnOnce(&Self) -> Result<(), StorageError>,
     ) -> Result<Self, OpenError> {
-        let refused = |error: StorageError| Named { kind, path }.io(&error.reason);
+        let refused = |error: StorageError| InstanceName { kind, path }.io(&error.reason);
         Self::fill(kind, path, cluster, resources, |draft| fill(draft).map_err(refused))?;
         Self::open(kind, path, cluster, resources)
     }
@@ -160,7 +162,7 @@ impl RocksStorage {
         resources: &SharedResources,
         fill: impl FnOnce(&Arc<Self>) -> Result<T, E>,
     ) -> Result<T, E> {
-        let named = Named { kind, path };
+        let named = InstanceName { kind, path };
         if !is_vacant(path).map_err(|e| named.io(&e.to_string()))? {
             return Err(OpenError::Exists { kind: kind.name(), path: path.to_owned() }.into());
         }
@@ -191,7 +193,7 @@ impl RocksStorage {
         cluster: &Digest,
         resources: &SharedResources,
     ) -> Result<Self, OpenError> {
-        let named = Named { kind, path };
+        let named = InstanceName { kind, path };
         let tables = named.tables(resources)?;
         let database = options::database(kind, OpenMode::Serve, resources, path);
         let families = options::column_families(&tables, resources);
@@ -245,7 +247,7 @@ impl RocksStorage {
         path: &Path,
         resources: &SharedResources,
     ) -> Result<(Self, Digest), OpenError> {
-        let named = Named { kind: Kind::Ledger, path };
+        let named = InstanceName { kind: Kind::Ledger, path };
         let mut pinned = PinnedFiles::of(path).map_err(|error| {
             named.io(&format!(
                 "{error} (a running replica's files are kept open, and its log is copied to TMPDIR)"
@@ -263,7 +265,7 @@ impl RocksStorage {
         resources: &SharedResources,
         how: OpenMode,
     ) -> Result<(Self, Digest), OpenError> {
-        let named = Named { kind, path };
+        let named = InstanceName { kind, path };
         let tables = named.tables(resources)?;
         // A read-only instance takes no lock. If a node starts later, files vanish under it.
         if let Some(holder) = holder(path) {
@@ -300,12 +302,12 @@ pub fn holder(path: &Path) -> Option<String> {
 }
 
 /// The kind and the path of an instance, for errors about it.
-struct Named<'a> {
+struct InstanceName<'a> {
     kind: Kind,
     path: &'a Path,
 }
 
-impl Named<'_> {
+impl InstanceName<'_> {
     /// Makes an instance that has nothing but its facts in this empty directory.
     fn create_draft(
         &self,
@@ -389,16 +391,18 @@ impl Named<'_> {
     /// Turns RocksDB's error into an [`OpenError`].
     fn refused(&self, error: &rocksdb::Error) -> OpenError {
         let reason = error.to_string();
-        match Cause::of(&reason) {
-            Cause::NewerRocksDb => {
+        match StorageCause::of(&reason) {
+            StorageCause::NewerRocksDb => {
                 self.newer(format!("files that only a newer RocksDB reads ({reason})"))
             }
-            Cause::Damage | Cause::MissingFile => self.corrupt(&reason),
-            Cause::Locked => {
+            StorageCause::Damage | StorageCause::MissingFile => self.corrupt(&reason),
+            StorageCause::Locked => {
                 let holder = holder(self.path).unwrap_or_else(|| "another process".to_owned());
                 OpenError::Locked { kind: self.kind.name(), path: self.path.to_owned(), holder }
             }
-            Cause::TooManyFiles | Cause::NoSpace | Cause::Other => self.io(&reason),
+            StorageCause::TooManyFiles | StorageCause::NoSpace | StorageCause::Other => {
+                self.io(&reason)
+            }
         }
     }
 

@@ -2,10 +2,10 @@
 //! a traitor is "the primary" in each of its turns.
 
 use super::attack_context::AttackContext;
-use super::{Honest, TraitorMessage, Verdict, invented};
+use super::{Honest, TraitorMessage, TraitorVerdict, invented};
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::Signed;
-use conclave_engines::byzantine::message::Shared;
+use conclave_engines::byzantine::message::SharedMessage;
 use conclave_protocol::engine_status::EngineStatus;
 use conclave_protocol::kind;
 use conclave_protocol::message::{
@@ -113,17 +113,17 @@ impl Attack {
         context: &mut AttackContext,
         to: ReplicaId,
         message: &E::Message,
-    ) -> Verdict<E::Message> {
+    ) -> TraitorVerdict<E::Message> {
         if E::shows_proposal(message) {
-            return Verdict::Drop;
+            return TraitorVerdict::Drop;
         }
         match self {
             Self::Equivocate => instead(equivocate::<E>(context, to, message)),
-            Self::Silent => Verdict::Drop,
+            Self::Silent => TraitorVerdict::Drop,
             Self::Slow if E::proposed(message).is_some() => {
-                Verdict::Later(context.timeout_ms * SLOW_PERCENT / 100)
+                TraitorVerdict::Later(context.timeout_ms * SLOW_PERCENT / 100)
             }
-            Self::VoteEquivocator if to.0.is_multiple_of(2) => Verdict::Pass,
+            Self::VoteEquivocator if to.0.is_multiple_of(2) => TraitorVerdict::Pass,
             Self::VoteEquivocator => {
                 instead(E::other_vote(context, message, invented(to.0.into())))
             }
@@ -131,11 +131,11 @@ impl Attack {
             Self::Malformed => {
                 // Kept, to be damaged and sent again.
                 context.last = E::encode(message);
-                Verdict::Pass
+                TraitorVerdict::Pass
             }
             Self::ViewChanges => {
                 let said = once(message.clone()).chain(E::other_view_change(context, message));
-                Verdict::Instead(said.map(TraitorMessage::Message).collect())
+                TraitorVerdict::Instead(said.map(TraitorMessage::Message).collect())
             }
             Self::Slow
             | Self::CorruptSignatures
@@ -143,7 +143,7 @@ impl Attack {
             | Self::Checkpoints
             | Self::Strangers
             | Self::StaleReads
-            | Self::FalseEvents => Verdict::Pass,
+            | Self::FalseEvents => TraitorVerdict::Pass,
         }
     }
 
@@ -178,8 +178,10 @@ impl Attack {
 }
 
 /// Sends this message in place of the honest half's, if there is one.
-fn instead<M>(other: Option<M>) -> Verdict<M> {
-    other.map_or(Verdict::Pass, |other| Verdict::Instead(vec![TraitorMessage::Message(other)]))
+fn instead<M>(other: Option<M>) -> TraitorVerdict<M> {
+    other.map_or(TraitorVerdict::Pass, |other| {
+        TraitorVerdict::Instead(vec![TraitorMessage::Message(other)])
+    })
 }
 
 /// Proposes another batch for the slot of a statement.
@@ -263,9 +265,9 @@ fn spam<E: Honest>(context: &mut AttackContext, status: &EngineStatus) -> Vec<E:
     super::note_lie();
     let (random, far) = (context.random(), context.below(1 << 40));
     let questions = [
-        Shared::FetchDecided { after: Sequence(0) },
-        Shared::FetchBatch { sequence: status.decided, digest: invented(random) },
-        Shared::OwnVotesQuery { token: random },
+        SharedMessage::FetchDecided { after: Sequence(0) },
+        SharedMessage::FetchBatch { sequence: status.decided, digest: invented(random) },
+        SharedMessage::OwnVotesQuery { token: random },
     ];
     let mut said = vec![E::unrest(context, status, 0), E::unrest(context, status, far)];
     said.extend(questions.map(E::Message::from));
@@ -291,14 +293,18 @@ fn strangers(context: &mut AttackContext) -> Vec<Arc<SignedRequest>> {
     requests.collect()
 }
 
-fn two_checkpoints(context: &AttackContext, to: ReplicaId, status: &EngineStatus) -> [Shared; 2] {
+fn two_checkpoints(
+    context: &AttackContext,
+    to: ReplicaId,
+    status: &EngineStatus,
+) -> [SharedMessage; 2] {
     let epoch = status.epoch;
     let vote = |root| {
         let height = Sequence((status.stable.0 / context.interval + 1) * context.interval);
         let checkpoint =
             Checkpoint { epoch, height, header: invented(1), state_root: invented(root) };
         let value = CheckpointVote { checkpoint, replica: context.id };
-        Shared::Checkpoint(Signed::sign(value, &context.key, &context.cluster))
+        SharedMessage::Checkpoint(Signed::sign(value, &context.key, &context.cluster))
     };
     [vote(u64::from(to.0)), vote(100)]
 }

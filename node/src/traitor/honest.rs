@@ -4,7 +4,7 @@
 use super::AttackContext;
 use crate::server::{Recovered, Recovery};
 use conclave_crypto::digest::Digest;
-use conclave_engines::byzantine::message::Shared;
+use conclave_engines::byzantine::message::SharedMessage;
 use conclave_engines::engine::Engine;
 use conclave_protocol::engine_status::EngineStatus;
 use conclave_protocol::message::{Batch, SignedRequest};
@@ -12,7 +12,7 @@ use conclave_protocol::statements::certificate::{Statement, Vote};
 use std::sync::Arc;
 
 /// The honest half of a traitor: an engine that tolerates lies.
-pub trait Honest: Engine<Message: From<Shared>> + Sized + 'static {
+pub trait Honest: Engine<Message: From<SharedMessage>> + Sized + 'static {
     /// Recovers the engine as a correct replica does.
     ///
     /// # Errors

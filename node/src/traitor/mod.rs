@@ -68,7 +68,7 @@ impl<M> TraitorMessage<M> {
 }
 
 /// The decision on a message that the honest half wants to send to one replica.
-pub enum Verdict<M = Message> {
+pub enum TraitorVerdict<M = Message> {
     /// The message is sent.
     Pass,
     /// The message is not sent.
@@ -194,16 +194,16 @@ impl<E: Honest> Traitor<E> {
     fn send(&mut self, to: ReplicaId, message: &E::Message, after: After, out: &mut Effects<E>) {
         let verdict = match self.attack {
             Some(attack) => attack.sending::<E>(&mut self.context, to, message),
-            None => Verdict::Pass,
+            None => TraitorVerdict::Pass,
         };
         let said = match verdict {
-            Verdict::Pass => vec![TraitorMessage::Message(message.clone())],
-            Verdict::Drop => return,
-            Verdict::Instead(said) => {
+            TraitorVerdict::Pass => vec![TraitorMessage::Message(message.clone())],
+            TraitorVerdict::Drop => return,
+            TraitorVerdict::Instead(said) => {
                 note_lie();
                 said
             }
-            Verdict::Later(ms) => {
+            TraitorVerdict::Later(ms) => {
                 if self.held.len() < HELD_MAX {
                     self.held.push_back((self.now_ms + ms, to, message.clone()));
                 }

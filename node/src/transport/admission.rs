@@ -42,11 +42,11 @@ const KNOWN_MAX: usize = 1024;
 #[derive(Debug)]
 pub(super) struct Gate {
     limits: HandshakeLimits,
-    state: Mutex<State>,
+    state: Mutex<AdmissionState>,
 }
 
 #[derive(Debug)]
-struct State {
+struct AdmissionState {
     strangers: SharedBudget,
     known: SharedBudget,
     /// The known networks, and when each was last heard from.
@@ -56,7 +56,7 @@ struct State {
 
 /// The decision on an attempt.
 #[derive(Debug)]
-enum Answer {
+enum AdmissionDecision {
     /// Go on; the slot is taken until it is dropped.
     Admitted(HalfOpenSlot),
     /// First let it prove that it receives packets at its address.
@@ -72,7 +72,12 @@ impl Gate {
             sources: BTreeMap::new(),
             half_open: BTreeMap::new(),
         };
-        let state = State { strangers: budget(), known: budget(), heard: BTreeMap::new(), next: 0 };
+        let state = AdmissionState {
+            strangers: budget(),
+            known: budget(),
+            heard: BTreeMap::new(),
+            next: 0,
+        };
         Arc::new(Self { limits, state: Mutex::new(state) })
     }
 
@@ -84,12 +89,12 @@ impl Gate {
     ) -> Option<(quinn::Incoming, HalfOpenSlot)> {
         let (source, proven) = (incoming.remote_address().ip(), !incoming.may_retry());
         match self.answer(source, proven, Instant::now()) {
-            Answer::Admitted(slot) => return Some((incoming, slot)),
-            Answer::Retry => {
+            AdmissionDecision::Admitted(slot) => return Some((incoming, slot)),
+            AdmissionDecision::Retry => {
                 // This fails only for an attempt whose address is proven, and none of those is asked to retry.
                 let _ = incoming.retry();
             }
-            Answer::Ignore => {
+            AdmissionDecision::Ignore => {
                 refusals.rate_limited.add(1);
                 incoming.ignore();
             }
@@ -109,16 +114,16 @@ impl Gate {
         }
     }
 
-    fn answer(self: &Arc<Self>, source: IpAddr, proven: bool, now: Instant) -> Answer {
+    fn answer(self: &Arc<Self>, source: IpAddr, proven: bool, now: Instant) -> AdmissionDecision {
         let HandshakeLimits { half_open_max, half_open_per_source_max, all, per_source } =
             self.limits;
         let site = site(source);
         let mut state = self.lock();
-        let State { strangers, known, heard, next } = &mut *state;
+        let AdmissionState { strangers, known, heard, next } = &mut *state;
         let budget = if heard.contains_key(&network(source)) { known } else { strangers };
         let (total, here) = (budget.taken(), budget.taken_by(site));
         if !proven && (total >= half_open_max / 2 || here >= half_open_per_source_max / 2) {
-            return Answer::Retry;
+            return AdmissionDecision::Retry;
         }
         let sources = &mut budget.sources;
         if sources.len() >= SOURCES_MAX && !sources.contains_key(&site) {
@@ -127,7 +132,7 @@ impl Gate {
         let room = sources.len() < SOURCES_MAX || sources.contains_key(&site);
         let mut own = sources.get(&site).copied().unwrap_or_default();
         if !room || !own.spend(per_source, proven, &mut budget.spent, all, now) {
-            return if proven { Answer::Ignore } else { Answer::Retry };
+            return if proven { AdmissionDecision::Ignore } else { AdmissionDecision::Retry };
         }
         sources.insert(site, own);
         if here >= half_open_per_source_max {
@@ -144,10 +149,10 @@ impl Gate {
             evicted: Arc::clone(&taken.evicted),
         };
         budget.half_open.entry(site).or_default().push_back(taken);
-        Answer::Admitted(slot)
+        AdmissionDecision::Admitted(slot)
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, AdmissionState> {
         self.state.lock()
     }
 }
@@ -178,7 +183,7 @@ struct SharedBudget {
     /// The spent part of the rate of all sites together.
     spent: Allowance<Instant>,
     /// By site.
-    sources: BTreeMap<IpAddr, Source>,
+    sources: BTreeMap<IpAddr, SiteRate>,
     /// By site, the oldest first. No entry is empty.
     half_open: BTreeMap<IpAddr, VecDeque<Taken>>,
 }
@@ -258,13 +263,13 @@ impl Drop for HalfOpenSlot {
 
 /// The spent part of one site's rate.
 #[derive(Clone, Copy, Debug, Default)]
-struct Source {
+struct SiteRate {
     own: Allowance<Instant>,
     /// The spent part of what this site may take from the last quarter of the allowance of all sites.
     reserve: Allowance<Instant>,
 }
 
-impl Source {
+impl SiteRate {
     fn is_whole(&self, now: Instant) -> bool {
         self.own.spent(now).max(self.reserve.spent(now)).is_zero()
     }
@@ -326,10 +331,10 @@ mod tests {
         IpAddr::from([127, 0, 0, last])
     }
 
-    fn admitted(answer: Answer) -> Option<HalfOpenSlot> {
+    fn admitted(answer: AdmissionDecision) -> Option<HalfOpenSlot> {
         match answer {
-            Answer::Admitted(slot) => Some(slot),
-            Answer::Retry | Answer::Ignore => None,
+            AdmissionDecision::Admitted(slot) => Some(slot),
+            AdmissionDecision::Retry | AdmissionDecision::Ignore => None,
         }
     }
 
@@ -469,9 +474,9 @@ mod tests {
             (0..20).filter(|_| admitted(gate.answer(source(from), proven, now)).is_some()).count()
         };
         assert_eq!(count(1, false, 0), 2, "half of the burst without proof");
-        assert!(matches!(gate.answer(source(1), false, start), Answer::Retry));
+        assert!(matches!(gate.answer(source(1), false, start), AdmissionDecision::Retry));
         assert_eq!(count(1, true, 0), 2, "the other half with proof");
-        assert!(matches!(gate.answer(source(1), true, start), Answer::Ignore));
+        assert!(matches!(gate.answer(source(1), true, start), AdmissionDecision::Ignore));
         assert_eq!(count(2, true, 0), 4, "another address has a burst of its own");
         assert_eq!(count(1, true, 300), 3, "ten handshakes a second are admitted after the burst");
         assert_eq!(count(1, true, 60_000), 4, "no pause earns more than a burst");

@@ -110,10 +110,10 @@ pub struct ClientEndpoint;
 
 /// A running endpoint. Clones are the same endpoint; all methods may be called from any thread and never wait.
 #[derive(Clone)]
-pub struct ClientEndpointHandle(Arc<Shared>);
+pub struct ClientEndpointHandle(Arc<ClientEndpointState>);
 
 /// The endpoint's state, shared by its handle and its tasks.
-struct Shared {
+struct ClientEndpointState {
     id: ReplicaId,
     cluster: Digest,
     version: u16,
@@ -176,7 +176,7 @@ impl ClientEndpoint {
             .core()
             .endpoint(settings, Some(server), socket)
             .map_err(|source| TransportError::Bind { address, source })?;
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(ClientEndpointState {
             id: config.id,
             cluster: config.cluster,
             version: config.version,
@@ -311,7 +311,7 @@ impl ClientEndpointHandle {
 
     /// The counters since the start.
     pub fn counters(&self) -> ClientCounters {
-        let Shared { traffic, refusals, abuse_budget, .. } = &*self.0;
+        let ClientEndpointState { traffic, refusals, abuse_budget, .. } = &*self.0;
         let connections = self.0.connections.read();
         ClientCounters {
             open: connections.len() as u64,
@@ -339,7 +339,7 @@ impl ClientEndpointHandle {
     }
 }
 
-impl Shared {
+impl ClientEndpointState {
     /// The hello that a client must send here.
     fn expected(&self) -> Hello {
         Hello {
@@ -438,7 +438,7 @@ struct Key {
 
 /// One of a key's connections, counted until this is dropped or another client needs it.
 struct ConnectionSlot {
-    shared: Arc<Shared>,
+    shared: Arc<ClientEndpointState>,
     client: PublicKey,
     number: u64,
     pool: Pool,

@@ -62,9 +62,9 @@ pub(super) struct Pool {
 }
 
 /// Counts a stream among those that wait for a pool, until it is dropped.
-struct Waiting<'a>(&'a AtomicUsize);
+struct PoolWaiter<'a>(&'a AtomicUsize);
 
-impl Drop for Waiting<'_> {
+impl Drop for PoolWaiter<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -84,7 +84,7 @@ impl Pool {
             return permit;
         }
         self.waiting.fetch_add(1, Ordering::Relaxed);
-        let _waiting = Waiting(&self.waiting);
+        let _waiting = PoolWaiter(&self.waiting);
         let permits = Arc::clone(&self.permits).acquire_many_owned(bytes).await;
         permits.expect("a pool is never closed")
     }
@@ -152,7 +152,7 @@ async fn acquire_of(pool: Option<&Pool>, bytes: usize) -> Option<OwnedSemaphoreP
 
 /// Why a stream or a connection is over.
 #[derive(Debug)]
-pub(super) enum End {
+pub(super) enum StreamEnd {
     /// The connection is closed or lost.
     Closed,
     /// The other side has finished the stream.
@@ -161,7 +161,7 @@ pub(super) enum End {
     Fault(CloseCode, String),
 }
 
-impl From<ReadError> for End {
+impl From<ReadError> for StreamEnd {
     fn from(error: ReadError) -> Self {
         match error {
             ReadError::ConnectionLost(_) => Self::Closed,
@@ -175,7 +175,7 @@ impl From<ReadError> for End {
     }
 }
 
-impl From<WriteError> for End {
+impl From<WriteError> for StreamEnd {
     fn from(error: WriteError) -> Self {
         match error {
             WriteError::ConnectionLost(_) => Self::Closed,
@@ -186,7 +186,7 @@ impl From<WriteError> for End {
     }
 }
 
-impl From<ReadExactError> for End {
+impl From<ReadExactError> for StreamEnd {
     fn from(error: ReadExactError) -> Self {
         match error {
             ReadExactError::FinishedEarly(_) => Self::Finished,
@@ -195,19 +195,19 @@ impl From<ReadExactError> for End {
     }
 }
 
-impl From<HelloFault> for End {
+impl From<HelloFault> for StreamEnd {
     fn from(fault: HelloFault) -> Self {
         Self::Fault(fault.close_code(), fault.to_string())
     }
 }
 
 /// Reads the hello and requires it to be the expected one. The caller sets the deadline.
-pub(super) async fn read_hello(stream: &mut RecvStream, expected: &Hello) -> Result<(), End> {
+pub(super) async fn read_hello(stream: &mut RecvStream, expected: &Hello) -> Result<(), StreamEnd> {
     Ok(expected.require(&read_first_frame(stream).await?)?)
 }
 
 /// Reads a stream's first frame, which has to be as short as a hello.
-pub(super) async fn read_first_frame(stream: &mut RecvStream) -> Result<Vec<u8>, End> {
+pub(super) async fn read_first_frame(stream: &mut RecvStream) -> Result<Vec<u8>, StreamEnd> {
     let mut header = [0; FRAME_HEADER];
     stream.read_exact(&mut header).await?;
     let length = u32::from_le_bytes(header) as usize;
@@ -224,7 +224,7 @@ pub(super) async fn write_hello(
     stream: &mut SendStream,
     tag: &[u8],
     hello: &Hello,
-) -> Result<(), End> {
+) -> Result<(), StreamEnd> {
     let first = [tag, &frame_header(Hello::SIZE), &hello.encode()].concat();
     Ok(stream.write_all(&first).await?)
 }
@@ -269,7 +269,7 @@ impl FrameReader {
     }
 
     /// The next frames, as soon as there is one and credit for it.
-    pub(super) async fn next(&mut self) -> Result<Delivery, End> {
+    pub(super) async fn next(&mut self) -> Result<Delivery, StreamEnd> {
         loop {
             if !self.unpaid.is_empty() {
                 return Ok(self.deliver().await);
@@ -320,7 +320,7 @@ impl FrameReader {
     }
 
     /// Reads the bytes that have come, or waits for some.
-    async fn read(&mut self) -> Result<(), End> {
+    async fn read(&mut self) -> Result<(), StreamEnd> {
         let read = self.stream.read_chunks(&mut self.pieces);
         let read = match self.prepaid.as_ref().zip(self.pools.partial.as_ref()) {
             None => read.await,
@@ -332,7 +332,7 @@ impl FrameReader {
             },
         };
         let Some(count) = read? else {
-            return Err(End::Finished);
+            return Err(StreamEnd::Finished);
         };
         let pieces = &mut self.pieces[..count];
         let bytes: usize = pieces.iter().map(Bytes::len).sum();
@@ -346,18 +346,18 @@ impl FrameReader {
         self.traffic.bytes_received.add(bytes as u64);
         self.traffic.heard();
         self.traffic.frames_received.add(self.unpaid.len() as u64);
-        pushed.map_err(|fault| End::Fault(fault.into(), fault.to_string()))
+        pushed.map_err(|fault| StreamEnd::Fault(fault.into(), fault.to_string()))
     }
 }
 
 /// Waits until an incomplete frame is overdue, and another stream waits for credit of the pool from which it took its own.
-async fn holds_up_others(prepaid: &Prepaid, pool: &Pool, frame_time: Duration) -> End {
+async fn holds_up_others(prepaid: &Prepaid, pool: &Pool, frame_time: Duration) -> StreamEnd {
     let due = prepaid.since + frame_time + Duration::from_secs((prepaid.bytes / RATE_MIN) as u64);
     while Instant::now() < due || !pool.is_awaited() {
         sleep_until(due.max(Instant::now() + frame_time / 10)).await;
     }
     let took = prepaid.since.elapsed();
-    End::Fault(
+    StreamEnd::Fault(
         CloseCode::TooSlow,
         format!("a frame was not complete after {took:?}, and others wait"),
     )

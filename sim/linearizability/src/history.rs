@@ -4,7 +4,7 @@ use std::fmt;
 
 /// An operation as the client asked for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Action {
+pub enum ClientAction {
     /// Sets the key.
     Put(Vec<u8>),
     /// Reads the key.
@@ -22,7 +22,7 @@ pub enum Action {
 
 /// The answer to an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Found {
+pub enum ClientResult {
     /// The key was set.
     Put,
     /// The key had this value.
@@ -47,11 +47,11 @@ pub struct Operation {
     /// The key.
     pub key: Vec<u8>,
     /// The operation that the client asked for.
-    pub action: Action,
+    pub action: ClientAction,
     /// When the client asked.
     pub called: u64,
     /// When the answer came, and the answer; `None` while the outcome is unknown.
-    pub returned: Option<(u64, Found)>,
+    pub returned: Option<(u64, ClientResult)>,
 }
 
 impl fmt::Display for Operation {

@@ -3,10 +3,10 @@
 //! ("Testing for linearizability", 2017).
 //!
 //! Linearizability is local: a history is linearizable exactly if that of each object is. An unanswered operation may
-//! have taken effect at any time after its call, or never. One whose result is lost ([`Found::Forgotten`]) took effect
+//! have taken effect at any time after its call, or never. One whose result is lost ([`ClientResult::Forgotten`]) took effect
 //! between its call and its return.
 
-use crate::history::{Action, Found, Operation};
+use crate::history::{ClientAction, ClientResult, Operation};
 use std::collections::{BTreeMap, HashSet};
 
 /// States looked at for one key before the search gives up, undecided; histories here are far smaller.
@@ -22,7 +22,7 @@ pub fn check(operations: &[Operation]) -> Result<(), String> {
 
 /// The result of [`check`] for a history in which it found nothing wrong.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Decided {
+pub struct CheckedHistory {
     /// Keys looked at.
     pub keys: usize,
     /// Keys on which the search gave up.
@@ -33,17 +33,17 @@ pub struct Decided {
 ///
 /// # Errors
 /// As [`check`].
-pub fn decide(operations: &[Operation]) -> Result<Decided, String> {
+pub fn decide(operations: &[Operation]) -> Result<CheckedHistory, String> {
     let mut keys: BTreeMap<&[u8], Vec<&Operation>> = BTreeMap::new();
     for operation in operations {
-        let refused = matches!(operation.returned, Some((_, Found::Refused)));
+        let refused = matches!(operation.returned, Some((_, ClientResult::Refused)));
         // A refused operation changed nothing, and an unanswered read tells nothing.
-        let silent = operation.returned.is_none() && operation.action == Action::Get;
+        let silent = operation.returned.is_none() && operation.action == ClientAction::Get;
         if !refused && !silent {
             keys.entry(&operation.key).or_default().push(operation);
         }
     }
-    let mut decided = Decided { keys: keys.len(), undecided: Vec::new() };
+    let mut decided = CheckedHistory { keys: keys.len(), undecided: Vec::new() };
     for (key, mut operations) in keys {
         operations.sort_by_key(|operation| operation.called);
         forget_what_nobody_saw(&mut operations);
@@ -81,22 +81,22 @@ fn forget_what_nobody_saw(operations: &mut Vec<&Operation>) {
     for operation in &*operations {
         let found = operation.returned.as_ref().map(|(_, found)| found);
         match (&operation.action, found) {
-            (Action::Delete, Some(Found::Delete(_)))
-            | (Action::Swap { .. }, Some(Found::Forgotten)) => return,
-            (Action::Swap { expected, .. }, _) => {
+            (ClientAction::Delete, Some(ClientResult::Delete(_)))
+            | (ClientAction::Swap { .. }, Some(ClientResult::Forgotten)) => return,
+            (ClientAction::Swap { expected, .. }, _) => {
                 seen.insert(expected.as_deref());
             }
-            (Action::Put(_) | Action::Get | Action::Delete, _) => {}
+            (ClientAction::Put(_) | ClientAction::Get | ClientAction::Delete, _) => {}
         }
-        if let Some(Found::Get(value) | Found::Kept(value)) = found {
+        if let Some(ClientResult::Get(value) | ClientResult::Kept(value)) = found {
             seen.insert(value.as_deref());
         }
     }
     operations.retain(|operation| {
         let outcome = match &operation.action {
-            Action::Put(new) | Action::Swap { new, .. } => Some(new.as_slice()),
-            Action::Delete => None,
-            Action::Get => return true,
+            ClientAction::Put(new) | ClientAction::Swap { new, .. } => Some(new.as_slice()),
+            ClientAction::Delete => None,
+            ClientAction::Get => return true,
         };
         operation.returned.is_some() || seen.contains(&outcome)
     });
@@ -162,39 +162,45 @@ impl<'a> Search<'a> {
 /// Whether this operation leaves the value as it is wherever its answer fits.
 fn only_looks(operation: &Operation) -> bool {
     match (&operation.action, operation.returned.as_ref().map(|(_, found)| found)) {
-        (Action::Get, Some(_))
-        | (Action::Delete, Some(Found::Delete(false)))
-        | (Action::Swap { .. }, Some(Found::Kept(_))) => true,
-        (Action::Get | Action::Put(_) | Action::Delete | Action::Swap { .. }, _) => false,
+        (ClientAction::Get, Some(_))
+        | (ClientAction::Delete, Some(ClientResult::Delete(false)))
+        | (ClientAction::Swap { .. }, Some(ClientResult::Kept(_))) => true,
+        (
+            ClientAction::Get
+            | ClientAction::Put(_)
+            | ClientAction::Delete
+            | ClientAction::Swap { .. },
+            _,
+        ) => false,
     }
 }
 
 /// Returns the key's value after this operation, or `None` if the operation's answer does not fit `value`.
 fn apply<'a>(operation: &'a Operation, value: Option<&'a [u8]>) -> Option<Option<&'a [u8]>> {
     let found = operation.returned.as_ref().map(|(_, found)| found);
-    let open = found.is_none() || found == Some(&Found::Forgotten);
+    let open = found.is_none() || found == Some(&ClientResult::Forgotten);
     match &operation.action {
-        Action::Put(new) => (open || found == Some(&Found::Put)).then_some(Some(new)),
-        Action::Get => {
-            let fits = matches!(found, Some(Found::Get(seen)) if seen.as_deref() == value);
+        ClientAction::Put(new) => (open || found == Some(&ClientResult::Put)).then_some(Some(new)),
+        ClientAction::Get => {
+            let fits = matches!(found, Some(ClientResult::Get(seen)) if seen.as_deref() == value);
             (open || fits).then_some(value)
         }
-        Action::Delete => {
-            let fits = found == Some(&Found::Delete(value.is_some()));
+        ClientAction::Delete => {
+            let fits = found == Some(&ClientResult::Delete(value.is_some()));
             (open || fits).then_some(None)
         }
-        Action::Swap { expected, new } => {
+        ClientAction::Swap { expected, new } => {
             let holds = expected.as_deref() == value;
             let fits = match found {
-                Some(Found::Swapped) => holds,
-                Some(Found::Kept(seen)) => !holds && seen.as_deref() == value,
+                Some(ClientResult::Swapped) => holds,
+                Some(ClientResult::Kept(seen)) => !holds && seen.as_deref() == value,
                 None
                 | Some(
-                    Found::Forgotten
-                    | Found::Put
-                    | Found::Get(_)
-                    | Found::Delete(_)
-                    | Found::Refused,
+                    ClientResult::Forgotten
+                    | ClientResult::Put
+                    | ClientResult::Get(_)
+                    | ClientResult::Delete(_)
+                    | ClientResult::Refused,
                 ) => open,
             };
             fits.then_some(if holds { Some(new) } else { value })
@@ -206,25 +212,35 @@ fn apply<'a>(operation: &'a Operation, value: Option<&'a [u8]>) -> Option<Option
 mod tests {
     use super::*;
 
-    fn operation(action: Action, called: u64, returned: Option<(u64, Found)>) -> Operation {
+    fn operation(
+        action: ClientAction,
+        called: u64,
+        returned: Option<(u64, ClientResult)>,
+    ) -> Operation {
         Operation { client: 0, key: b"k".to_vec(), action, called, returned }
     }
 
     fn put(value: &str, called: u64, returned: u64) -> Operation {
-        operation(Action::Put(value.into()), called, Some((returned, Found::Put)))
+        operation(ClientAction::Put(value.into()), called, Some((returned, ClientResult::Put)))
     }
 
     fn get(value: Option<&str>, called: u64, returned: u64) -> Operation {
-        let found = Found::Get(value.map(Into::into));
-        operation(Action::Get, called, Some((returned, found)))
+        let found = ClientResult::Get(value.map(Into::into));
+        operation(ClientAction::Get, called, Some((returned, found)))
     }
 
     fn lost(value: &str, called: u64) -> Operation {
-        operation(Action::Put(value.into()), called, None)
+        operation(ClientAction::Put(value.into()), called, None)
     }
 
-    fn swap(expected: &str, new: &str, called: u64, returned: u64, found: Found) -> Operation {
-        let action = Action::Swap { expected: Some(expected.into()), new: new.into() };
+    fn swap(
+        expected: &str,
+        new: &str,
+        called: u64,
+        returned: u64,
+        found: ClientResult,
+    ) -> Operation {
+        let action = ClientAction::Swap { expected: Some(expected.into()), new: new.into() };
         operation(action, called, Some((returned, found)))
     }
 
@@ -241,8 +257,8 @@ mod tests {
             vec![put("a", 0, 1), lost("b", 2), get(Some("a"), 9, 10)],
             vec![
                 put("a", 0, 1),
-                swap("a", "b", 2, 6, Found::Swapped),
-                swap("a", "c", 3, 5, Found::Kept(Some(b"b".to_vec()))),
+                swap("a", "b", 2, 6, ClientResult::Swapped),
+                swap("a", "c", 3, 5, ClientResult::Kept(Some(b"b".to_vec()))),
                 get(Some("b"), 7, 8),
             ],
         ];
@@ -267,14 +283,14 @@ mod tests {
             // Both of two swaps from the same value succeed.
             vec![
                 put("a", 0, 1),
-                swap("a", "b", 2, 6, Found::Swapped),
-                swap("a", "c", 3, 5, Found::Swapped),
+                swap("a", "b", 2, 6, ClientResult::Swapped),
+                swap("a", "c", 3, 5, ClientResult::Swapped),
             ],
             // A delete finds a key that was never written.
-            vec![operation(Action::Delete, 0, Some((1, Found::Delete(true))))],
+            vec![operation(ClientAction::Delete, 0, Some((1, ClientResult::Delete(true))))],
             // A write whose result is lost took effect all the same.
             vec![
-                operation(Action::Put(b"a".to_vec()), 0, Some((1, Found::Forgotten))),
+                operation(ClientAction::Put(b"a".to_vec()), 0, Some((1, ClientResult::Forgotten))),
                 get(None, 2, 3),
             ],
         ];
@@ -295,7 +311,7 @@ mod tests {
         // An unanswered write that a read saw still counts, and so does one that only a delete shows.
         history.push(get(Some("lost 7"), 5, 6));
         assert_eq!(check(&history), Ok(()));
-        let deleted = operation(Action::Delete, 3, Some((4, Found::Delete(true))));
+        let deleted = operation(ClientAction::Delete, 3, Some((4, ClientResult::Delete(true))));
         assert_eq!(check(&[lost("a", 0), deleted.clone()]), Ok(()));
         assert!(check(&[deleted]).is_err());
     }
@@ -326,24 +342,24 @@ mod tests {
                 .map(|_| {
                     let value = |n: u64| (n > 0).then(|| vec![b'a' + u8::try_from(n).unwrap()]);
                     let action = match draw(4) {
-                        0 => Action::Get,
-                        1 => Action::Delete,
-                        2 => Action::Swap {
+                        0 => ClientAction::Get,
+                        1 => ClientAction::Delete,
+                        2 => ClientAction::Swap {
                             expected: value(draw(3)),
                             new: value(1 + draw(2)).unwrap(),
                         },
-                        _ => Action::Put(value(1 + draw(2)).unwrap()),
+                        _ => ClientAction::Put(value(1 + draw(2)).unwrap()),
                     };
                     let found = match (&action, draw(3)) {
                         (_, 0) => None,
-                        (Action::Get, _) => Some(Found::Get(value(draw(3)))),
-                        (Action::Delete, _) => Some(Found::Delete(draw(2) == 0)),
-                        (Action::Swap { .. }, 1) => Some(Found::Swapped),
-                        (Action::Swap { .. }, _) => Some(Found::Kept(value(draw(3)))),
-                        (Action::Put(_), _) => Some(Found::Put),
+                        (ClientAction::Get, _) => Some(ClientResult::Get(value(draw(3)))),
+                        (ClientAction::Delete, _) => Some(ClientResult::Delete(draw(2) == 0)),
+                        (ClientAction::Swap { .. }, 1) => Some(ClientResult::Swapped),
+                        (ClientAction::Swap { .. }, _) => Some(ClientResult::Kept(value(draw(3)))),
+                        (ClientAction::Put(_), _) => Some(ClientResult::Put),
                     };
-                    let found =
-                        found.map(|found| if draw(8) == 0 { Found::Forgotten } else { found });
+                    let found = found
+                        .map(|found| if draw(8) == 0 { ClientResult::Forgotten } else { found });
                     let called = draw(8);
                     operation(action, called, found.map(|found| (called + 1 + draw(4), found)))
                 })
@@ -360,7 +376,8 @@ mod tests {
     fn keys_are_checked_separately_and_refused_operations_are_ignored() {
         let mut other = get(None, 2, 3);
         other.key = b"other".to_vec();
-        let refused = operation(Action::Put(b"r".to_vec()), 0, Some((1, Found::Refused)));
+        let refused =
+            operation(ClientAction::Put(b"r".to_vec()), 0, Some((1, ClientResult::Refused)));
         assert_eq!(check(&[put("a", 0, 1), other, refused, get(Some("a"), 4, 5)]), Ok(()));
     }
 

@@ -6,7 +6,7 @@
 //! supplies one that is behind, and a quorum decides without it. Links of correct replicas fail in one direction, too:
 //! that is a fault of the plan, [`crate::fault::Fault::Partition`].
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_engines::pbft::message::Message;
 use conclave_protocol::types::ReplicaId;
 
@@ -37,8 +37,8 @@ impl Adversary for AsymmetricPartitioner {
         context: &mut TraitorContext<'_>,
         to: ReplicaId,
         _: &Message,
-    ) -> Verdict<Message> {
-        if self.speaks_to(context, to) { Verdict::Pass } else { Verdict::Drop }
+    ) -> SendVerdict<Message> {
+        if self.speaks_to(context, to) { SendVerdict::Pass } else { SendVerdict::Drop }
     }
 
     fn receiving(

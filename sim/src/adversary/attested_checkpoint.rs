@@ -4,7 +4,7 @@
 //! them as votes for a checkpoint and as the proof of a stable one, so that the others truncate what no disk holds.
 //! Stopped by: an attestation and a CHECKPOINT are signed as different types, so that neither verifies as the other.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::{Signature, Signed};
 use conclave_engines::pbft::message::Message;
@@ -30,7 +30,7 @@ impl Adversary for AttestedCheckpoint {
         _: &mut TraitorContext<'_>,
         _: u16,
         frame: &NodeFrame,
-    ) -> Verdict<NodeFrame> {
+    ) -> SendVerdict<NodeFrame> {
         if let NodeFrame::Replies(replies) = frame {
             let header = &replies.header;
             let checkpoint = Checkpoint {
@@ -41,7 +41,7 @@ impl Adversary for AttestedCheckpoint {
             };
             self.newest = Some((checkpoint, replies.attestation));
         }
-        Verdict::Pass
+        SendVerdict::Pass
     }
 
     fn tick(&mut self, context: &mut TraitorContext<'_>) {

@@ -6,7 +6,7 @@
 //! Stopped by: a prepared certificate holds a quorum's votes, so that f+1 correct replicas have the body, and each of
 //! them serves it; a replica fetches the batches of a NEW-VIEW from those that voted for them.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_engines::pbft::message::Message;
 use conclave_protocol::types::ReplicaId;
 
@@ -33,17 +33,21 @@ impl Adversary for BodyHoarder {
         context: &mut TraitorContext<'_>,
         to: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         match message {
             Message::PrePrepare(_) => {
                 let others = context.others();
                 let first = if self.turns { context.knows.view.0 as usize } else { 0 };
                 let enough = context.knows.membership.sizes().quorum() - 1;
                 let sees = others.iter().cycle().skip(first % others.len()).take(enough);
-                if sees.into_iter().any(|id| *id == to) { Verdict::Pass } else { Verdict::Drop }
+                if sees.into_iter().any(|id| *id == to) {
+                    SendVerdict::Pass
+                } else {
+                    SendVerdict::Drop
+                }
             }
-            Message::Commit(_) | Message::Body { .. } | Message::Decided(_) => Verdict::Drop,
-            _ => Verdict::Pass,
+            Message::Commit(_) | Message::Body { .. } | Message::Decided(_) => SendVerdict::Drop,
+            _ => SendVerdict::Pass,
         }
     }
 

@@ -8,7 +8,7 @@
 
 use super::forge::{garbage, request_of};
 use super::hostile::open;
-use super::{Adversary, Attack, ClientContext, Hostile, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, ClientContext, Hostile, Make, SendVerdict, TraitorContext};
 use crate::random::Random;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
@@ -137,20 +137,20 @@ impl Adversary for ForgingReplica {
         context: &mut TraitorContext<'_>,
         _: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         if let Message::Forward(requests) = message
             && let Some(genuine) = requests.iter().find(|it| it.is_bundled())
         {
             let forgery = Message::Forward(vec![Arc::new(altered(context.random, genuine))]);
-            return Verdict::Instead(vec![forgery, message.clone()]);
+            return SendVerdict::Instead(vec![forgery, message.clone()]);
         }
-        let Message::PrePrepare(proposal) = message else { return Verdict::Pass };
-        let Some(requests) = self.forged(context, proposal) else { return Verdict::Pass };
+        let Message::PrePrepare(proposal) = message else { return SendVerdict::Pass };
+        let Some(requests) = self.forged(context, proposal) else { return SendVerdict::Pass };
         let requests = requests.into_iter().map(Arc::new).collect();
         let batch = Arc::new(Batch::new(proposal.batch.timestamp, false, None, requests));
         let it = proposal.vote.statement;
         let vote = context.vote(kind::PRE_PREPARE, it.epoch, it.view, it.sequence, batch.digest());
-        Verdict::Instead(vec![Message::PrePrepare(PrePrepare::new(vote, batch))])
+        SendVerdict::Instead(vec![Message::PrePrepare(PrePrepare::new(vote, batch))])
     }
 }
 

@@ -2,7 +2,7 @@
 
 /// One entry of the catalogue.
 #[derive(Clone, Copy, Debug)]
-pub struct Entry {
+pub struct CatalogueEntry {
     /// Its number.
     pub number: u8,
     /// The name of the attack.
@@ -13,16 +13,16 @@ pub struct Entry {
     pub elsewhere: Option<&'static str>,
 }
 
-const fn run(number: u8, what: &'static str, attacks: &'static [&'static str]) -> Entry {
-    Entry { number, what, attacks, elsewhere: None }
+const fn run(number: u8, what: &'static str, attacks: &'static [&'static str]) -> CatalogueEntry {
+    CatalogueEntry { number, what, attacks, elsewhere: None }
 }
 
-const fn elsewhere(number: u8, what: &'static str, place: &'static str) -> Entry {
-    Entry { number, what, attacks: &[], elsewhere: Some(place) }
+const fn elsewhere(number: u8, what: &'static str, place: &'static str) -> CatalogueEntry {
+    CatalogueEntry { number, what, attacks: &[], elsewhere: Some(place) }
 }
 
 /// All entries, by number.
-pub const CATALOGUE: &[Entry] = &[
+pub const CATALOGUE: &[CatalogueEntry] = &[
     run(1, "equivocating primary", &["equivocating-primary"]),
     run(2, "silent primary, or a proposer that stays silent and votes", &["silent-primary"]),
     run(3, "slow primary", &["slow-primary"]),
@@ -105,7 +105,7 @@ mod tests {
         assert_eq!(numbers, (1..=58).collect::<Vec<u8>>());
         let known: Vec<&str> = all().iter().map(|attack| attack.name).collect();
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-        for Entry { number, attacks, elsewhere, .. } in CATALOGUE {
+        for CatalogueEntry { number, attacks, elsewhere, .. } in CATALOGUE {
             assert!(
                 !attacks.is_empty() || elsewhere.is_some(),
                 "entry {number} names neither an attack nor a file"

@@ -5,10 +5,10 @@
 //! Stopped by: backups check the consents before they vote, execution compares a change with the pending ones, and a
 //! pending change has a timer as a request has.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_engines::pbft::message::{Message, PrePrepare};
 use conclave_protocol::kind;
-use conclave_protocol::message::{Batch, Change, Configure};
+use conclave_protocol::message::{Batch, BatchChange, Configure};
 use conclave_protocol::types::ReplicaId;
 use std::sync::Arc;
 
@@ -31,30 +31,30 @@ impl Adversary for ChangeForger {
         context: &mut TraitorContext<'_>,
         _: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
-        let Message::PrePrepare(proposal) = message else { return Verdict::Pass };
+    ) -> SendVerdict<Message> {
+        let Message::PrePrepare(proposal) = message else { return SendVerdict::Pass };
         let mut change = proposal.batch.change.clone();
         match &mut change {
-            Some(Change::Version(_)) if self.drops => {
+            Some(BatchChange::Version(_)) if self.drops => {
                 let members = context.knows.membership.members.clone();
                 let limits = context.genesis.limits.clone();
-                change = Some(Change::Configure(Configure { pending: 1, members, limits }));
+                change = Some(BatchChange::Configure(Configure { pending: 1, members, limits }));
             }
-            Some(Change::Version(switch)) => {
+            Some(BatchChange::Version(switch)) => {
                 switch.consents.retain(|consent| consent.value.replica == context.id);
             }
-            Some(Change::Configure(_)) if self.drops => return Verdict::Drop,
-            Some(Change::Configure(configure)) => {
+            Some(BatchChange::Configure(_)) if self.drops => return SendVerdict::Drop,
+            Some(BatchChange::Configure(configure)) => {
                 let victim = context.others()[0];
                 configure.members.clone_from(&context.knows.membership.members);
                 configure.members.retain(|member| member.id != victim);
             }
-            Some(Change::Rejoin(_)) | None => return Verdict::Pass,
+            Some(BatchChange::Rejoin(_)) | None => return SendVerdict::Pass,
         }
         let (timestamp, checkpoint) = (proposal.batch.timestamp, proposal.batch.checkpoint);
         let batch = Arc::new(Batch::new(timestamp, checkpoint, change, Vec::new()));
         let it = proposal.vote.statement;
         let vote = context.vote(kind::PRE_PREPARE, it.epoch, it.view, it.sequence, batch.digest());
-        Verdict::Instead(vec![Message::PrePrepare(PrePrepare::new(vote, batch))])
+        SendVerdict::Instead(vec![Message::PrePrepare(PrePrepare::new(vote, batch))])
     }
 }

@@ -7,12 +7,12 @@
 //! ordered.
 //! Stopped by: the clock of request timers runs while a replica waits for a change to be executed.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::signature::Signed;
 use conclave_engines::pbft::message::{Message, PrePrepare};
 use conclave_protocol::kind;
-use conclave_protocol::message::{Batch, Change, Rejoin};
+use conclave_protocol::message::{Batch, BatchChange, Rejoin};
 use conclave_protocol::statements::view_change::NewView;
 use conclave_protocol::types::{Epoch, ReplicaId, Sequence, View};
 use std::sync::Arc;
@@ -59,7 +59,7 @@ impl ChangePipeliner {
         let first = last.map_or(decided, |(.., last)| last.max(decided)).next();
         let end = decided.plus(AHEAD).min(context.knows.high);
         for sequence in (first.0..=end.0).map(Sequence) {
-            let change = Some(Change::Rejoin(rejoin(context)));
+            let change = Some(BatchChange::Rejoin(rejoin(context)));
             let batch = Arc::new(Batch::new(context.wall, true, change, Vec::new()));
             let vote = context.vote(kind::PRE_PREPARE, epoch, view, sequence, batch.digest());
             context.send_all(&Message::PrePrepare(PrePrepare::new(vote, batch)));
@@ -74,7 +74,7 @@ impl Adversary for ChangePipeliner {
         context: &mut TraitorContext<'_>,
         _: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         if let Message::NewView(message) = message {
             let NewView { epoch, view, proposals, .. } = message.value();
             let last = proposals.last().map_or(Sequence(0), |vote| vote.statement.sequence);
@@ -82,7 +82,7 @@ impl Adversary for ChangePipeliner {
         }
         // With the proposals of the honest half it would have signed two for one slot, which is evidence.
         let honest = matches!(message, Message::PrePrepare(_) | Message::Proposed(_));
-        if context.is_primary() && honest { Verdict::Drop } else { Verdict::Pass }
+        if context.is_primary() && honest { SendVerdict::Drop } else { SendVerdict::Pass }
     }
 
     fn receiving(

@@ -5,7 +5,7 @@
 //! Stopped by: a checkpoint is stable by a quorum of equal votes (OSDI'99 §4.3), which holds f+1 correct ones; each
 //! signature of a certificate is checked; two votes for one height are evidence.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_engines::pbft::message::Message;
 use conclave_protocol::message::{Checkpoint, CheckpointCertificate, CheckpointVote};
@@ -55,14 +55,14 @@ impl Adversary for CheckpointLiar {
         context: &mut TraitorContext<'_>,
         to: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
-        let Message::Checkpoint(vote) = message else { return Verdict::Pass };
+    ) -> SendVerdict<Message> {
+        let Message::Checkpoint(vote) = message else { return SendVerdict::Pass };
         if vote.value.replica != context.id {
-            return Verdict::Pass;
+            return SendVerdict::Pass;
         }
         let checkpoint = self.tell(to, &vote.value.checkpoint);
         let vote = CheckpointVote { checkpoint, replica: context.id };
-        Verdict::Instead(vec![Message::Checkpoint(context.sign(vote))])
+        SendVerdict::Instead(vec![Message::Checkpoint(context.sign(vote))])
     }
 
     fn tick(&mut self, context: &mut TraitorContext<'_>) {

@@ -4,7 +4,7 @@
 //! and the others cannot truncate their logs.
 //! Stopped by: any quorum makes a checkpoint stable (OSDI'99 §4.3), and the correct replicas are one.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_engines::pbft::message::Message;
 use conclave_protocol::types::ReplicaId;
 
@@ -31,12 +31,12 @@ impl Adversary for CheckpointWithholder {
         context: &mut TraitorContext<'_>,
         to: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         let spared = self.one && context.others().first() == Some(&to);
         match message {
-            Message::Checkpoint(_) if !spared => Verdict::Drop,
-            Message::Stable(_) if self.stable => Verdict::Drop,
-            _ => Verdict::Pass,
+            Message::Checkpoint(_) if !spared => SendVerdict::Drop,
+            Message::Stable(_) if self.stable => SendVerdict::Drop,
+            _ => SendVerdict::Pass,
         }
     }
 }

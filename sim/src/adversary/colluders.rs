@@ -5,7 +5,7 @@
 //! Stopped by: no rule depends on what a liar did before. With at most f of them every quorum has a correct majority of
 //! its own, whatever they do together.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict, against};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext, against};
 use crate::random::Random;
 use conclave_engines::pbft::message::Message;
 use conclave_engines::tendermint;
@@ -66,7 +66,7 @@ impl Adversary for Colluders {
         context: &mut TraitorContext<'_>,
         to: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         self.mind(context).sending(context, to, message)
     }
 
@@ -75,7 +75,7 @@ impl Adversary for Colluders {
         context: &mut TraitorContext<'_>,
         to: ReplicaId,
         message: &tendermint::message::Message,
-    ) -> Verdict<tendermint::message::Message> {
+    ) -> SendVerdict<tendermint::message::Message> {
         self.mind(context).sending_tendermint(context, to, message)
     }
 
@@ -94,7 +94,7 @@ impl Adversary for Colluders {
         context: &mut TraitorContext<'_>,
         to: ReplicaId,
         message: &TransferMessage,
-    ) -> Verdict<TransferMessage> {
+    ) -> SendVerdict<TransferMessage> {
         self.mind(context).transferring(context, to, message)
     }
 
@@ -103,7 +103,7 @@ impl Adversary for Colluders {
         context: &mut TraitorContext<'_>,
         client: u16,
         frame: &NodeFrame,
-    ) -> Verdict<NodeFrame> {
+    ) -> SendVerdict<NodeFrame> {
         self.mind(context).answering(context, client, frame)
     }
 

@@ -5,7 +5,7 @@
 //! Stopped by: a complete set of consents and a pending change have timers as a request has, and backups send that
 //! set to the primary.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_engines::pbft::message::Message;
 use conclave_protocol::types::ReplicaId;
 
@@ -50,8 +50,8 @@ impl Adversary for Splitter {
         context: &mut TraitorContext<'_>,
         to: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         let is_withheld = matches!(message, Message::Consents(_)) && to == context.knows.primary;
-        if is_withheld { Verdict::Drop } else { Verdict::Pass }
+        if is_withheld { SendVerdict::Drop } else { SendVerdict::Pass }
     }
 }

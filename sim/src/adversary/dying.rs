@@ -5,7 +5,7 @@
 //! Stopped by: a batch that may have committed somewhere is prepared at a quorum, and so it is in every V
 //! (OSDI'99 §4.4).
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_engines::pbft::message::Message;
 use conclave_protocol::types::{ReplicaId, Sequence};
 
@@ -13,37 +13,37 @@ use conclave_protocol::types::{ReplicaId, Sequence};
 const SLOT: Sequence = Sequence(2);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum After {
+enum LastMessage {
     PrePrepare,
     Prepare,
     Commit,
 }
 
 pub(super) fn controls() -> Vec<Attack> {
-    fn dying(after: After) -> Box<dyn Adversary> {
+    fn dying(after: LastMessage) -> Box<dyn Adversary> {
         Box::new(Dying { after, commits: 0, dead: false })
     }
     vec![
         Attack {
             name: "dies-after-pre-prepare",
             tries: "dies when it has proposed to one replica",
-            make: Make::Replica(|_| dying(After::PrePrepare)),
+            make: Make::Replica(|_| dying(LastMessage::PrePrepare)),
         },
         Attack {
             name: "dies-after-prepare",
             tries: "dies when all others have prepared its proposal and nobody heard its COMMIT",
-            make: Make::Replica(|_| dying(After::Prepare)),
+            make: Make::Replica(|_| dying(LastMessage::Prepare)),
         },
         Attack {
             name: "dies-after-commit",
             tries: "dies when it has committed to all",
-            make: Make::Replica(|_| dying(After::Commit)),
+            make: Make::Replica(|_| dying(LastMessage::Commit)),
         },
     ]
 }
 
 struct Dying {
-    after: After,
+    after: LastMessage,
     commits: usize,
     dead: bool,
 }
@@ -54,21 +54,26 @@ impl Adversary for Dying {
         context: &mut TraitorContext<'_>,
         _: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         if self.dead {
-            return Verdict::Drop;
+            return SendVerdict::Drop;
         }
         match message {
             Message::PrePrepare(it) if it.vote.statement.sequence >= SLOT => {
-                self.dead = self.after == After::PrePrepare;
-                Verdict::Pass
+                self.dead = self.after == LastMessage::PrePrepare;
+                SendVerdict::Pass
             }
             Message::Commit(vote) if vote.statement.sequence >= SLOT => {
                 self.commits += 1;
-                self.dead = self.after == After::Prepare || self.commits == context.others().len();
-                if self.after == After::Prepare { Verdict::Drop } else { Verdict::Pass }
+                self.dead =
+                    self.after == LastMessage::Prepare || self.commits == context.others().len();
+                if self.after == LastMessage::Prepare {
+                    SendVerdict::Drop
+                } else {
+                    SendVerdict::Pass
+                }
             }
-            _ => Verdict::Pass,
+            _ => SendVerdict::Pass,
         }
     }
 
@@ -96,7 +101,7 @@ impl Adversary for Dying {
         _: &mut TraitorContext<'_>,
         _: u16,
         _: &conclave_protocol::frames::client_wire::NodeFrame,
-    ) -> Verdict<conclave_protocol::frames::client_wire::NodeFrame> {
-        if self.dead { Verdict::Drop } else { Verdict::Pass }
+    ) -> SendVerdict<conclave_protocol::frames::client_wire::NodeFrame> {
+        if self.dead { SendVerdict::Drop } else { SendVerdict::Pass }
     }
 }

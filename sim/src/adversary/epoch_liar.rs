@@ -5,7 +5,7 @@
 //! Stopped by: an epoch's end carries a quorum of that epoch's CHECKPOINTs, and everything in it follows from the header
 //! that they name; a Rejoin is signed for one epoch, by the replica that asks, and void in any other.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
 use conclave_engines::pbft::message::Message;
@@ -111,11 +111,11 @@ impl Adversary for EpochLiar {
         _: &mut TraitorContext<'_>,
         _: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         if let Message::EpochEnd(end) = message {
             self.end = Some(Arc::clone(end));
         }
-        Verdict::Pass
+        SendVerdict::Pass
     }
 
     fn answering(
@@ -123,11 +123,11 @@ impl Adversary for EpochLiar {
         _: &mut TraitorContext<'_>,
         _: u16,
         frame: &NodeFrame,
-    ) -> Verdict<NodeFrame> {
+    ) -> SendVerdict<NodeFrame> {
         if let NodeFrame::Replies(replies) = frame {
             self.header = Some(replies.header.clone());
         }
-        Verdict::Pass
+        SendVerdict::Pass
     }
 
     fn tick(&mut self, context: &mut TraitorContext<'_>) {

@@ -5,7 +5,7 @@
 //! Stopped by: quorums intersect in a correct replica, which signs one PREPARE for a slot (OSDI'99 §4.2); no batch
 //! prepares, the request timers run out, and the next view's primary is another.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_engines::pbft::message::{Message, PrePrepare};
 use conclave_protocol::kind;
 use conclave_protocol::message::Batch;
@@ -31,13 +31,13 @@ impl Adversary for EquivocatingPrimary {
         context: &mut TraitorContext<'_>,
         to: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         let Message::PrePrepare(PrePrepare { vote, batch, .. }) = message else {
-            return Verdict::Pass;
+            return SendVerdict::Pass;
         };
         let second = context.others().iter().position(|other| *other == to).unwrap_or(0) % 2 == 1;
         if !second || batch.change.is_some() || (batch.requests.is_empty() && !batch.checkpoint) {
-            return Verdict::Pass;
+            return SendVerdict::Pass;
         }
         let requests = if self.whole { Vec::new() } else { batch.requests.clone() };
         let other = Batch::new(batch.timestamp.plus(1), batch.checkpoint, None, requests);
@@ -50,6 +50,6 @@ impl Adversary for EquivocatingPrimary {
             other.digest(),
         );
         let batch = Arc::new(other);
-        Verdict::Instead(vec![Message::PrePrepare(PrePrepare::new(vote, batch))])
+        SendVerdict::Instead(vec![Message::PrePrepare(PrePrepare::new(vote, batch))])
     }
 }

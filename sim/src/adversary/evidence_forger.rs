@@ -6,7 +6,7 @@
 //! Stopped by: every replica verifies evidence in the same way, each statement against its signer's key; an engine
 //! accuses a replica because of a third one's message only if the signatures in it prove the fault.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
 use conclave_engines::byzantine::message::Decided;
@@ -129,14 +129,14 @@ impl Adversary for EvidenceForger {
         context: &mut TraitorContext<'_>,
         _: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         // It tells another replica of that one's own votes, but changes one of them.
-        let Message::OwnVotes(own) = message else { return Verdict::Pass };
+        let Message::OwnVotes(own) = message else { return SendVerdict::Pass };
         let mut own = OwnVotes::clone(own);
         if let Some((_, vote)) = own.votes.first_mut() {
             vote.statement.digest = Digest::from_bytes(context.random.bytes());
         }
-        Verdict::Instead(vec![Message::OwnVotes(Arc::new(own))])
+        SendVerdict::Instead(vec![Message::OwnVotes(Arc::new(own))])
     }
 
     fn tick(&mut self, context: &mut TraitorContext<'_>) {

@@ -6,7 +6,7 @@
 
 use super::{Adversary, Attack, Make};
 use crate::random::Random;
-use conclave_protocol::frames::feed_wire::{Change, Report, start_of};
+use conclave_protocol::frames::feed_wire::{FeedChange, FeedReport, start_of};
 use conclave_protocol::kv::call::{Entry, Event, EventKind, Revision};
 
 pub(super) fn attacks() -> Vec<Attack> {
@@ -52,8 +52,8 @@ fn liar(random: &mut Random, lies: &[Lie]) -> Box<dyn Adversary> {
 }
 
 impl Adversary for FeedLiar {
-    fn reporting(&mut self, report: &mut Report) -> bool {
-        let Report { from, changes, until, lacks, .. } = report;
+    fn reporting(&mut self, report: &mut FeedReport) -> bool {
+        let FeedReport { from, changes, until, lacks, .. } = report;
         match self.lie {
             Lie::Omit => changes.retain(|_| self.random.chance(650)),
             Lie::Invent if changes.is_empty() && *from < *until => {
@@ -61,7 +61,7 @@ impl Adversary for FeedLiar {
                 let entry = Entry { key, mod_revision, ..Entry::default() };
                 let (index, kind) = (from.index, EventKind::Delete);
                 let event = Event { index, kind, entry, previous: None };
-                changes.push(Change { event, previous_omitted: false });
+                changes.push(FeedChange { event, previous_omitted: false });
             }
             Lie::Alter => {
                 for change in changes.iter_mut().filter(|_| self.random.chance(300)) {

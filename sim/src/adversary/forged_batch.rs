@@ -7,7 +7,7 @@
 //! liars one of these f+1 is correct; a replica that waits in vain checks the batch itself. The proposal is evidence.
 
 use super::forge::request_of;
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_engines::pbft::message::{Message, PrePrepare};
 use conclave_protocol::kind;
 use conclave_protocol::message::Batch;
@@ -83,8 +83,8 @@ impl Adversary for ForgedBatch {
         context: &mut TraitorContext<'_>,
         to: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
-        let Message::PrePrepare(proposal) = message else { return Verdict::Pass };
+    ) -> SendVerdict<Message> {
+        let Message::PrePrepare(proposal) = message else { return SendVerdict::Pass };
         let statement = proposal.vote.statement;
         let slot = (statement.view, statement.sequence);
         let first = !self.doubles.contains_key(&slot);
@@ -95,16 +95,16 @@ impl Adversary for ForgedBatch {
             }
             self.doubles.insert(slot, double);
         }
-        let Some(Some(batch)) = self.doubles.get(&slot).cloned() else { return Verdict::Pass };
+        let Some(Some(batch)) = self.doubles.get(&slot).cloned() else { return SendVerdict::Pass };
         let Statement { epoch, view, sequence, .. } = statement;
         let vote = context.vote(kind::PRE_PREPARE, epoch, view, sequence, batch.digest());
         if first {
             Self::vouch(context, vote.statement);
         }
         if self.hides && checks(context, statement, to) {
-            return Verdict::Drop;
+            return SendVerdict::Drop;
         }
-        Verdict::Instead(vec![Message::PrePrepare(PrePrepare::new(vote, batch))])
+        SendVerdict::Instead(vec![Message::PrePrepare(PrePrepare::new(vote, batch))])
     }
 
     fn receiving(

@@ -5,7 +5,7 @@
 //! Stopped by: with at most f liars, quorums intersect in a correct replica, which votes once. With f+1 nothing stops
 //! it, and the checkers have to report it; so this is no attack of [`super::all`].
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_engines::pbft::message::{Message, PrePrepare};
 use conclave_protocol::kind;
 use conclave_protocol::message::Batch;
@@ -79,18 +79,18 @@ impl Adversary for Fork {
         context: &mut TraitorContext<'_>,
         to: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         match message {
             Message::PrePrepare(proposal) if to == ACCOMPLICE && context.others().len() > 2 => {
                 let both = [false, true].map(|odd| self.show(context, to, proposal, odd));
-                Verdict::Instead(both.to_vec())
+                SendVerdict::Instead(both.to_vec())
             }
             Message::PrePrepare(proposal) => {
                 let odd = !to.0.is_multiple_of(2);
-                Verdict::Instead(vec![self.show(context, to, proposal, odd)])
+                SendVerdict::Instead(vec![self.show(context, to, proposal, odd)])
             }
-            Message::Prepare(_) | Message::Commit(_) => Verdict::Drop,
-            _ => Verdict::Pass,
+            Message::Prepare(_) | Message::Commit(_) => SendVerdict::Drop,
+            _ => SendVerdict::Pass,
         }
     }
 
@@ -148,10 +148,10 @@ impl Adversary for Accomplice {
         _: &mut TraitorContext<'_>,
         _: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         match message {
-            Message::Prepare(_) | Message::Commit(_) => Verdict::Drop,
-            _ => Verdict::Pass,
+            Message::Prepare(_) | Message::Commit(_) => SendVerdict::Drop,
+            _ => SendVerdict::Pass,
         }
     }
 }

@@ -6,7 +6,7 @@
 //! Stopped by: a precommit and a repeated proposal carry their polka, which is checked as a whole, whatever its signers
 //! sent before. A polka of an earlier round gives the valid value and never a lock.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict, forge};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext, forge};
 use conclave_engines::tendermint::message::{Message, PRECOMMIT, PREVOTE, Precommit};
 use conclave_protocol::types::ReplicaId;
 use conclave_protocol::wire;
@@ -31,15 +31,15 @@ impl Adversary for HiddenPolka {
         context: &mut TraitorContext<'_>,
         to: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         match message {
             Message::Proposal(proposal) => {
                 let place = forge::place(context, to, &proposal.vote.statement);
                 let enough = context.knows.membership.sizes().quorum() - 1;
-                if place < enough { Verdict::Pass } else { Verdict::Drop }
+                if place < enough { SendVerdict::Pass } else { SendVerdict::Drop }
             }
             Message::Prevote(vote) if forge::place(context, to, &vote.statement) > 0 => {
-                Verdict::Instead(vec![Message::Prevote(forge::nil(context, PREVOTE, vote))])
+                SendVerdict::Instead(vec![Message::Prevote(forge::nil(context, PREVOTE, vote))])
             }
             Message::Precommit(Precommit { vote, polka: Some(polka) }) => {
                 if self.reveals {
@@ -49,10 +49,10 @@ impl Adversary for HiddenPolka {
                     context.send_frame_later(to, frame, after_ms);
                 }
                 let vote = forge::nil(context, PRECOMMIT, vote);
-                Verdict::Instead(vec![Message::Precommit(Precommit { vote, polka: None })])
+                SendVerdict::Instead(vec![Message::Precommit(Precommit { vote, polka: None })])
             }
-            Message::Polka(_) => Verdict::Drop,
-            _ => Verdict::Pass,
+            Message::Polka(_) => SendVerdict::Drop,
+            _ => SendVerdict::Pass,
         }
     }
 }

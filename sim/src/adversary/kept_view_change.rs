@@ -5,7 +5,7 @@
 //! Stopped by: a VIEW-CHANGE counts for its own view only; V is the first quorum that arrives (OSDI'99 §4.4), and a
 //! primary that cannot finish is replaced.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_engines::pbft::message::Message;
 use conclave_protocol::types::ReplicaId;
 use std::collections::BTreeMap;
@@ -36,17 +36,17 @@ impl Adversary for KeptViewChange {
         context: &mut TraitorContext<'_>,
         _: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
-        let Message::ViewChange(sealed) = message else { return Verdict::Pass };
+    ) -> SendVerdict<Message> {
+        let Message::ViewChange(sealed) = message else { return SendVerdict::Pass };
         let value = sealed.value();
         if value.replica != context.id {
-            return Verdict::Pass;
+            return SendVerdict::Pass;
         }
         self.kept.insert((value.epoch.0, value.view.0), message.clone());
         if self.kept.len() > KEPT_MAX {
             self.kept.pop_first();
         }
-        Verdict::Drop
+        SendVerdict::Drop
     }
 
     fn tick(&mut self, context: &mut TraitorContext<'_>) {

@@ -6,7 +6,7 @@
 //! Stopped by: a batch that may be decided is locked at a quorum, and the correct replicas in it prevote no other batch
 //! without a later polka (Algorithm 1, lines 23 and 29).
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_engines::pbft;
 use conclave_engines::tendermint::message::{Message, PREVOTE, PROPOSAL, Proposal};
 use conclave_protocol::message::Batch;
@@ -30,7 +30,7 @@ impl Adversary for LockForgetter {
         context: &mut TraitorContext<'_>,
         _: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         match message {
             Message::Proposal(honest) if honest.vote.statement.view > View(0) => {
                 let Statement { epoch, view, sequence, .. } = honest.vote.statement;
@@ -40,12 +40,12 @@ impl Adversary for LockForgetter {
                 let sign = |kind| context.vote(kind, epoch, view, sequence, batch.digest());
                 let (vote, prevote) = (sign(PROPOSAL), sign(PREVOTE));
                 let proposal = Proposal { vote, polka: None, batch, ..honest.clone() };
-                Verdict::Instead(vec![Message::Proposal(proposal), Message::Prevote(prevote)])
+                SendVerdict::Instead(vec![Message::Proposal(proposal), Message::Prevote(prevote)])
             }
             // After round 0 the liar prevotes in place of its honest half.
-            Message::Prevote(vote) if vote.statement.view > View(0) => Verdict::Drop,
-            Message::Precommit(it) if it.vote.statement.view == View(0) => Verdict::Drop,
-            _ => Verdict::Pass,
+            Message::Prevote(vote) if vote.statement.view > View(0) => SendVerdict::Drop,
+            Message::Precommit(it) if it.vote.statement.view == View(0) => SendVerdict::Drop,
+            _ => SendVerdict::Pass,
         }
     }
 

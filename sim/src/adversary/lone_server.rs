@@ -9,7 +9,7 @@
 //! against the peer that named it; an older target, which all others serve, remains good enough; a peer that is busy for
 //! long does not count as one that will serve; and a target whose parts come from at most f peers is given up in time.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_engines::pbft::message::Message;
 use conclave_ledger::state_sync::TransferMessage;
 use conclave_protocol::transfer_target::TransferTarget;
@@ -67,10 +67,10 @@ impl Adversary for LoneServer {
         _: &mut TraitorContext<'_>,
         _: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         match message {
-            Message::Checkpoint(_) | Message::Stable(_) => Verdict::Drop,
-            _ => Verdict::Pass,
+            Message::Checkpoint(_) | Message::Stable(_) => SendVerdict::Drop,
+            _ => SendVerdict::Pass,
         }
     }
 
@@ -79,31 +79,31 @@ impl Adversary for LoneServer {
         context: &mut TraitorContext<'_>,
         to: ReplicaId,
         message: &TransferMessage,
-    ) -> Verdict<TransferMessage> {
+    ) -> SendVerdict<TransferMessage> {
         match message {
             TransferMessage::Target(Some(target)) => {
                 self.first.get_or_insert_with(|| target.clone());
                 self.newest = Some(target.clone());
-                Verdict::Instead(self.named().into_iter().collect())
+                SendVerdict::Instead(self.named().into_iter().collect())
             }
             TransferMessage::Chunk { .. } if self.patience > 0 => {
                 self.patience -= 1;
-                Verdict::Pass
+                SendVerdict::Pass
             }
             TransferMessage::Chunk { id, .. }
             | TransferMessage::Unavailable { id }
             | TransferMessage::Busy { id } => match (&mut self.manner, message) {
-                (Manner::Busy, _) => Verdict::Instead(vec![TransferMessage::Busy { id: *id }]),
+                (Manner::Busy, _) => SendVerdict::Instead(vec![TransferMessage::Busy { id: *id }]),
                 (Manner::Drips { after_ms }, TransferMessage::Chunk { items, .. }) => {
                     let items = items.iter().take(1).cloned().collect();
                     let part = TransferMessage::Chunk { id: *id, items };
                     context.send_transfer_later(to, &part, *after_ms);
                     *after_ms = (*after_ms * 3 / 2).min(LONGEST_MS);
-                    Verdict::Drop
+                    SendVerdict::Drop
                 }
-                (Manner::Silent | Manner::Drips { .. }, _) => Verdict::Drop,
+                (Manner::Silent | Manner::Drips { .. }, _) => SendVerdict::Drop,
             },
-            _ => Verdict::Pass,
+            _ => SendVerdict::Pass,
         }
     }
 

@@ -5,7 +5,7 @@
 //! Stopped by: a replica that sends SUSPECT keeps voting in its view, and only SUSPECTs of a quorum lead to a
 //! VIEW-CHANGE, so that one correct replica never leaves a view alone.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_engines::pbft::message::Message;
 use conclave_protocol::types::ReplicaId;
 
@@ -39,8 +39,8 @@ impl Adversary for LoneSuspect {
         context: &mut TraitorContext<'_>,
         _: ReplicaId,
         _: &Message,
-    ) -> Verdict<Message> {
-        if self.silent(context.now_ms) { Verdict::Drop } else { Verdict::Pass }
+    ) -> SendVerdict<Message> {
+        if self.silent(context.now_ms) { SendVerdict::Drop } else { SendVerdict::Pass }
     }
 
     fn tick(&mut self, context: &mut TraitorContext<'_>) {

@@ -5,8 +5,8 @@
 //! Stopped by: a replica that has decided sends the certificate to stalled peers and with its next proposal, and
 //! journals it before it votes at the next height.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict, forge};
-use conclave_engines::byzantine::message::Shared;
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext, forge};
+use conclave_engines::byzantine::message::SharedMessage;
 use conclave_engines::tendermint::message::{Message, Precommit};
 use conclave_protocol::types::ReplicaId;
 
@@ -28,15 +28,21 @@ impl Adversary for LoneVote {
         context: &mut TraitorContext<'_>,
         to: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         let vote = match message {
             Message::Prevote(vote) if self.hides_prevotes => vote,
             Message::Precommit(Precommit { vote, .. }) => vote,
-            Message::Polka(_) | Message::Certificate(_) | Message::Shared(Shared::Decided(_)) => {
-                return Verdict::Drop;
+            Message::Polka(_)
+            | Message::Certificate(_)
+            | Message::Shared(SharedMessage::Decided(_)) => {
+                return SendVerdict::Drop;
             }
-            _ => return Verdict::Pass,
+            _ => return SendVerdict::Pass,
         };
-        if forge::place(context, to, &vote.statement) == 0 { Verdict::Pass } else { Verdict::Drop }
+        if forge::place(context, to, &vote.statement) == 0 {
+            SendVerdict::Pass
+        } else {
+            SendVerdict::Drop
+        }
     }
 }

@@ -5,7 +5,7 @@
 //! Stopped by: one decoder per channel, which refuses what is longer than its kind allows before it allocates, and
 //! whatever would not be encoded to the same bytes again.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_engines::pbft::message::Message;
 use conclave_ledger::state_sync::TransferMessage;
 use conclave_protocol::frames::client_wire::NodeFrame;
@@ -75,11 +75,11 @@ impl Adversary for Malformed {
         context: &mut TraitorContext<'_>,
         _: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         if let Some(frame) = context.encode(message) {
             self.keep(context, frame);
         }
-        Verdict::Pass
+        SendVerdict::Pass
     }
 
     fn receiving(
@@ -98,9 +98,9 @@ impl Adversary for Malformed {
         context: &mut TraitorContext<'_>,
         _: ReplicaId,
         message: &TransferMessage,
-    ) -> Verdict<TransferMessage> {
+    ) -> SendVerdict<TransferMessage> {
         self.keep(context, message.encode());
-        Verdict::Pass
+        SendVerdict::Pass
     }
 
     fn answering(
@@ -108,9 +108,9 @@ impl Adversary for Malformed {
         context: &mut TraitorContext<'_>,
         _: u16,
         frame: &NodeFrame,
-    ) -> Verdict<NodeFrame> {
+    ) -> SendVerdict<NodeFrame> {
         self.keep(context, wire::encode(frame));
-        Verdict::Pass
+        SendVerdict::Pass
     }
 
     fn tick(&mut self, context: &mut TraitorContext<'_>) {

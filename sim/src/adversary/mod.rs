@@ -83,7 +83,7 @@ mod vote_equivocator;
 mod vote_keeper;
 
 pub use hostile::{ClientContext, Hostile, HostileClient};
-pub use traitor::{Adversary, Traitor, TraitorContext, Verdict};
+pub use traitor::{Adversary, SendVerdict, Traitor, TraitorContext};
 
 use super::random::Random;
 use conclave_protocol::protocols::EngineKind;

@@ -6,7 +6,7 @@
 //! Stopped by: whichever rule the changed field belongs to; this attack looks for the one that is missing.
 
 use super::forge::beside;
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_crypto::digest::Digest;
 use conclave_engines::pbft::message::{Message, PrePrepare};
 use conclave_protocol::kind;
@@ -67,9 +67,9 @@ impl Adversary for Mutator {
         context: &mut TraitorContext<'_>,
         _: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         if !context.random.chance(self.permille) {
-            return Verdict::Pass;
+            return SendVerdict::Pass;
         }
         let changed = match message {
             Message::PrePrepare(proposal) => {
@@ -115,12 +115,12 @@ impl Adversary for Mutator {
             }
             _ => match mutated_word(context, message) {
                 Some(changed) => changed,
-                None => return Verdict::Pass,
+                None => return SendVerdict::Pass,
             },
         };
         if context.random.chance(300) {
-            return Verdict::Instead(vec![changed, message.clone()]);
+            return SendVerdict::Instead(vec![changed, message.clone()]);
         }
-        Verdict::Instead(vec![changed])
+        SendVerdict::Instead(vec![changed])
     }
 }

@@ -6,7 +6,7 @@
 //! backup that refuses a NEW-VIEW or waits for it in vain asks for the next view; a NEW-VIEW that does not follow from
 //! its V, and two for one view, are evidence.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_engines::pbft::message::Message;
 use conclave_protocol::kind;
@@ -118,25 +118,25 @@ impl Adversary for NewViewLiar {
         context: &mut TraitorContext<'_>,
         to: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
-        let Message::NewView(sealed) = message else { return Verdict::Pass };
+    ) -> SendVerdict<Message> {
+        let Message::NewView(sealed) = message else { return SendVerdict::Pass };
         let own = conclave_protocol::statements::prepared::primary(
             &context.knows.membership,
             sealed.value().view,
         );
         if own != context.id {
-            return Verdict::Pass;
+            return SendVerdict::Pass;
         }
         let spared = !to.0.is_multiple_of(2);
         match self.lie {
-            Lie::Withholds if spared => return Verdict::Drop,
-            Lie::Withholds => return Verdict::Pass,
-            Lie::TwoForOneView if spared => return Verdict::Pass,
+            Lie::Withholds if spared => return SendVerdict::Drop,
+            Lie::Withholds => return SendVerdict::Pass,
+            Lie::TwoForOneView if spared => return SendVerdict::Pass,
             _ => {}
         }
         let lie = self.tell(context, sealed.value());
         let sealed = Sealed::new(context.sign(lie));
-        Verdict::Instead(vec![Message::NewView(Arc::new(sealed))])
+        SendVerdict::Instead(vec![Message::NewView(Arc::new(sealed))])
     }
 
     fn tick(&mut self, context: &mut TraitorContext<'_>) {

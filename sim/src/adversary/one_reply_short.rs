@@ -4,7 +4,7 @@
 //! backup waited for the bytes of a frame that never ends, too few replicas would suspect the primary.
 //! Stopped by: once a peer has suspected the primary, a backup waits for bytes only briefly.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use crate::to_client::ToClient;
 use conclave_engines::pbft::message::Message;
 use conclave_protocol::types::ReplicaId;
@@ -25,14 +25,19 @@ impl Adversary for OneReplyShort {
         _: &mut TraitorContext<'_>,
         to: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         match (to.0, message) {
-            (2, Message::Commit(_)) | (3, Message::PrePrepare(_)) => Verdict::Drop,
-            _ => Verdict::Pass,
+            (2, Message::Commit(_)) | (3, Message::PrePrepare(_)) => SendVerdict::Drop,
+            _ => SendVerdict::Pass,
         }
     }
 
-    fn telling(&mut self, _: &mut TraitorContext<'_>, _: u16, _: &ToClient) -> Verdict<ToClient> {
-        Verdict::Drop
+    fn telling(
+        &mut self,
+        _: &mut TraitorContext<'_>,
+        _: u16,
+        _: &ToClient,
+    ) -> SendVerdict<ToClient> {
+        SendVerdict::Drop
     }
 }

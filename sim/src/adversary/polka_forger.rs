@@ -6,7 +6,7 @@
 //! Stopped by: a polka or certificate has exactly a quorum of different signers, and each signature covers kind, round,
 //! height and batch.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_engines::tendermint::message::{Message, Polka, Precommit};
 use conclave_protocol::statements::certificate::CommitCertificate;
 use conclave_protocol::types::ReplicaId;
@@ -28,7 +28,7 @@ impl Adversary for PolkaForger {
         context: &mut TraitorContext<'_>,
         _: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         let sizes = context.knows.membership.sizes();
         let forgery = match message {
             Message::Prevote(vote) if !vote.statement.is_nil() => {
@@ -48,8 +48,8 @@ impl Adversary for PolkaForger {
                     Message::Certificate(Arc::new(CommitCertificate { statement, commits }))
                 }
             }
-            _ => return Verdict::Pass,
+            _ => return SendVerdict::Pass,
         };
-        Verdict::Instead(vec![forgery, message.clone()])
+        SendVerdict::Instead(vec![forgery, message.clone()])
     }
 }

@@ -3,7 +3,7 @@
 //! Tries: the leader tells one follower that a client wrote nothing; the follower acknowledges writes that it throws away.
 //! Stopped by: nothing. Replicas of Raft believe each other, which is why three of them are enough.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_engines::pbft::message::Message;
 use conclave_engines::raft::message::{Append, Entry, Message as RaftMessage};
 use conclave_protocol::frames::client_wire::ClientFrame;
@@ -43,16 +43,16 @@ fn is_written(entry: &Entry) -> bool {
 struct LyingLeader;
 
 impl Adversary for LyingLeader {
-    fn sending_raft(&mut self, to: ReplicaId, message: &RaftMessage) -> Verdict<RaftMessage> {
-        let RaftMessage::Append(append) = message else { return Verdict::Pass };
+    fn sending_raft(&mut self, to: ReplicaId, message: &RaftMessage) -> SendVerdict<RaftMessage> {
+        let RaftMessage::Append(append) = message else { return SendVerdict::Pass };
         if to != DECEIVED || !append.entries.iter().any(is_written) {
-            return Verdict::Pass;
+            return SendVerdict::Pass;
         }
         let mut append = append.clone();
         for entry in append.entries.iter_mut().filter(|entry| is_written(entry)) {
             entry.batch = Arc::new(Batch::new(entry.batch.timestamp, false, None, Vec::new()));
         }
-        Verdict::Instead(vec![RaftMessage::Append(append)])
+        SendVerdict::Instead(vec![RaftMessage::Append(append)])
     }
 }
 

@@ -4,7 +4,7 @@
 //! epoch ends it sends the latest ones again, so that they count among other members.
 //! Stopped by: every tally has one place for each voter, and forgets the words of former members.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use crate::to_client::ToClient;
 use conclave_engines::pbft::message::Message;
 use conclave_ledger::executor::Executed;
@@ -33,10 +33,10 @@ struct Repeater {
     due_ms: Option<u64>,
 }
 
-fn twice<To, T: Clone>(kept: &mut VecDeque<(To, T)>, to: To, message: &T) -> Verdict<T> {
+fn twice<To, T: Clone>(kept: &mut VecDeque<(To, T)>, to: To, message: &T) -> SendVerdict<T> {
     kept.push_front((to, message.clone()));
     kept.truncate(KEPT);
-    Verdict::Instead(vec![message.clone(); 2])
+    SendVerdict::Instead(vec![message.clone(); 2])
 }
 
 impl Adversary for Repeater {
@@ -45,9 +45,9 @@ impl Adversary for Repeater {
         _: &mut TraitorContext<'_>,
         to: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         match message {
-            Message::PrePrepare(_) | Message::Status(_) => Verdict::Pass,
+            Message::PrePrepare(_) | Message::Status(_) => SendVerdict::Pass,
             _ => twice(&mut self.votes, to, message),
         }
     }
@@ -57,7 +57,7 @@ impl Adversary for Repeater {
         _: &mut TraitorContext<'_>,
         client: u16,
         frame: &ToClient,
-    ) -> Verdict<ToClient> {
+    ) -> SendVerdict<ToClient> {
         twice(&mut self.frames, client, frame)
     }
 

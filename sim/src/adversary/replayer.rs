@@ -6,7 +6,7 @@
 //! Stopped by: every signature covers cluster, epoch, type and slot, and the connection shows which replica speaks; a
 //! replica votes once on a slot; a request's number executes once, and closed sessions stay closed.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict, forge};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext, forge};
 use crate::keys;
 use conclave_crypto::digest::digest;
 use conclave_engines::pbft::message::Message;
@@ -77,11 +77,11 @@ impl Adversary for Replayer {
         context: &mut TraitorContext<'_>,
         _: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         if let Some(frame) = context.encode(message) {
             self.keep(context, &frame);
         }
-        Verdict::Pass
+        SendVerdict::Pass
     }
 
     fn receiving(

@@ -5,7 +5,7 @@
 //! Stopped by: a client believes f+1 equal attested results, each bound to its block by a Merkle path and a signature.
 
 use super::forge::garbage;
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::merkle::MerkleTree;
 use conclave_protocol::frames::client_wire::NodeFrame;
@@ -72,8 +72,8 @@ impl Adversary for ReplyLiar {
         context: &mut TraitorContext<'_>,
         _: u16,
         frame: &NodeFrame,
-    ) -> Verdict<NodeFrame> {
-        let NodeFrame::Replies(truth) = frame else { return Verdict::Pass };
+    ) -> SendVerdict<NodeFrame> {
+        let NodeFrame::Replies(truth) = frame else { return SendVerdict::Pass };
         let mut lie = BlockReplies::clone(truth);
         match self.lie {
             Lie::Result => {
@@ -93,15 +93,15 @@ impl Adversary for ReplyLiar {
                 lie.replica = *context.random.pick(&others);
             }
             Lie::Attestation => lie.attestation = garbage(context.random),
-            Lie::Silence => return Verdict::Drop,
+            Lie::Silence => return SendVerdict::Drop,
             Lie::Busy => {
                 let busy = lie.results.iter().map(|entry| NodeFrame::Busy {
                     request: entry.request,
                     reason: "x".repeat(200),
                 });
-                return Verdict::Instead(busy.collect());
+                return SendVerdict::Instead(busy.collect());
             }
         }
-        Verdict::Instead(vec![NodeFrame::Replies(Box::new(lie))])
+        SendVerdict::Instead(vec![NodeFrame::Replies(Box::new(lie))])
     }
 }

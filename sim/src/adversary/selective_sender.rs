@@ -5,7 +5,7 @@
 //! Stopped by: a replica that learns from a STATUS that another is behind sends it what is missing, batches are fetched
 //! from any replica that names them, and SUSPECTs of f or fewer never change a view.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_engines::pbft::message::Message;
 use conclave_protocol::types::ReplicaId;
 
@@ -33,16 +33,16 @@ impl Adversary for SelectiveSender {
         context: &mut TraitorContext<'_>,
         to: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         let others = context.others();
         let first = if self.turns { context.knows.view.0 as usize } else { 0 };
         let heard_by = context.knows.membership.sizes().quorum() - 1;
         let hears =
             others.iter().cycle().skip(first % others.len()).take(heard_by).any(|id| *id == to);
         if hears || self.heartbeats && matches!(message, Message::Status(_)) {
-            Verdict::Pass
+            SendVerdict::Pass
         } else {
-            Verdict::Drop
+            SendVerdict::Drop
         }
     }
 }

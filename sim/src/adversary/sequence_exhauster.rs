@@ -6,7 +6,7 @@
 //! Stopped by: only sequences between h and H are accepted; execution waits for the gap, requests wait with it, and their
 //! timers change the view, whose NEW-VIEW fills gaps with null batches.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_crypto::digest::Digest;
 use conclave_engines::pbft::message::{Message, PrePrepare};
 use conclave_protocol::kind;
@@ -40,19 +40,19 @@ impl Adversary for SequenceExhauster {
         context: &mut TraitorContext<'_>,
         _: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
-        let Message::PrePrepare(proposal) = message else { return Verdict::Pass };
+    ) -> SendVerdict<Message> {
+        let Message::PrePrepare(proposal) = message else { return SendVerdict::Pass };
         let statement = proposal.vote.statement;
         let sequence = match self.way {
             Way::Highest => context.knows.high,
             Way::Gaps => statement.sequence.plus(statement.sequence.0 % 3),
-            Way::Holes if statement.sequence.0.is_multiple_of(3) => return Verdict::Drop,
-            Way::Holes => return Verdict::Pass,
+            Way::Holes if statement.sequence.0.is_multiple_of(3) => return SendVerdict::Drop,
+            Way::Holes => return SendVerdict::Pass,
         };
         let (epoch, view, digest) = (statement.epoch, statement.view, statement.digest);
         let vote = context.vote(kind::PRE_PREPARE, epoch, view, sequence, digest);
         let batch = proposal.batch.clone();
-        Verdict::Instead(vec![Message::PrePrepare(PrePrepare::new(vote, batch))])
+        SendVerdict::Instead(vec![Message::PrePrepare(PrePrepare::new(vote, batch))])
     }
 
     fn tick(&mut self, context: &mut TraitorContext<'_>) {

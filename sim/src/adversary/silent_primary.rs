@@ -8,7 +8,7 @@
 //! With Tendermint it is a proposer that stays silent and votes. Its votes keep it from counting as absent, so it costs
 //! a timeout in each of its turns, and the next round's proposer decides the height.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_engines::pbft::message::Message;
 use conclave_protocol::types::ReplicaId;
 
@@ -43,9 +43,9 @@ impl Adversary for SilentPrimary {
         context: &mut TraitorContext<'_>,
         _: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         if !context.is_primary() {
-            return Verdict::Pass;
+            return SendVerdict::Pass;
         }
         let proposal = matches!(message, Message::PrePrepare(_));
         let new_view = matches!(message, Message::NewView(_));
@@ -54,6 +54,6 @@ impl Adversary for SilentPrimary {
             Withholds::NewViews => proposal || new_view,
             Withholds::AllButStatus => !matches!(message, Message::Status(_)),
         };
-        if dropped { Verdict::Drop } else { Verdict::Pass }
+        if dropped { SendVerdict::Drop } else { SendVerdict::Pass }
     }
 }

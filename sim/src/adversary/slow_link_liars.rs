@@ -8,7 +8,7 @@
 //! A frame in flight holds up only its copies to the same peer, and a leader waits for a quorum's acknowledgements at most.
 //! A replica reminds the leader of a large request before it blames it.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_engines::pbft::message::Message;
 use conclave_protocol::message::SignedRequest;
 use conclave_protocol::size::LARGE_BYTES;
@@ -49,13 +49,13 @@ impl Adversary for Dripper {
         context: &mut TraitorContext<'_>,
         to: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         if !matches!(message, Message::PrePrepare(_)) {
-            return Verdict::Pass;
+            return SendVerdict::Pass;
         }
         let after_ms = DRIP_TIMEOUTS * context.genesis.limits.view_change_timeout_ms;
         context.send_later(to, message, after_ms);
-        Verdict::Drop
+        SendVerdict::Drop
     }
 }
 

@@ -6,7 +6,7 @@
 //! Stopped by: request timers run from a request's arrival, not from the last proposal, and a request may wait for a few
 //! times the best latency of the last views only.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_engines::pbft::message::Message;
 use conclave_protocol::types::{ReplicaId, Sequence, View};
 use std::collections::BTreeMap;
@@ -59,8 +59,8 @@ impl Adversary for SlowPrimary {
         context: &mut TraitorContext<'_>,
         to: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
-        let Message::PrePrepare(proposal) = message else { return Verdict::Pass };
+    ) -> SendVerdict<Message> {
+        let Message::PrePrepare(proposal) = message else { return SendVerdict::Pass };
         let statement = proposal.vote.statement;
         let slot = (statement.view, statement.sequence);
         let release = match self.releases.get(&slot) {
@@ -76,6 +76,6 @@ impl Adversary for SlowPrimary {
             }
         };
         context.send_later(to, message, release.saturating_sub(context.now_ms));
-        Verdict::Drop
+        SendVerdict::Drop
     }
 }

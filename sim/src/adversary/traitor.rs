@@ -16,7 +16,7 @@ use conclave_engines::tendermint::{self, Tendermint};
 use conclave_ledger::executor::Executed;
 use conclave_ledger::state_sync::TransferMessage;
 use conclave_protocol::frames::client_wire::{ClientFrame, NodeFrame};
-use conclave_protocol::frames::feed_wire::Report;
+use conclave_protocol::frames::feed_wire::FeedReport;
 use conclave_protocol::frames::page_wire::PageReply;
 use conclave_protocol::frames::read_batch::{ReadBatch, Results};
 use conclave_protocol::membership::Genesis;
@@ -31,7 +31,7 @@ use std::sync::Arc;
 
 /// The fate of a message that the honest half wants to send.
 #[derive(Clone, Debug)]
-pub enum Verdict<T> {
+pub enum SendVerdict<T> {
     /// It is sent.
     Pass,
     /// It is not sent.
@@ -48,9 +48,9 @@ pub trait Adversary {
         context: &mut TraitorContext<'_>,
         to: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         let _ = (context, to, message);
-        Verdict::Pass
+        SendVerdict::Pass
     }
 
     /// Called for each message of Tendermint that the honest half wants to send to a replica. By default
@@ -60,22 +60,22 @@ pub trait Adversary {
         context: &mut TraitorContext<'_>,
         to: ReplicaId,
         message: &tendermint::message::Message,
-    ) -> Verdict<tendermint::message::Message> {
+    ) -> SendVerdict<tendermint::message::Message> {
         let honest = match message {
             tendermint::message::Message::Proposed(vote) => Some(Message::Proposed(*vote)),
             other => translation::to_pbft(other),
         };
-        let Some(honest) = honest else { return Verdict::Pass };
+        let Some(honest) = honest else { return SendVerdict::Pass };
         let lies = match self.sending(context, to, &honest) {
-            Verdict::Pass => return Verdict::Pass,
-            Verdict::Drop => return Verdict::Drop,
-            Verdict::Instead(lies) => lies,
+            SendVerdict::Pass => return SendVerdict::Pass,
+            SendVerdict::Drop => return SendVerdict::Drop,
+            SendVerdict::Instead(lies) => lies,
         };
         // The message itself keeps its polka and certificate.
         let back = |lie: &Message| {
             if *lie == honest { Some(message.clone()) } else { context.to_tendermint(lie) }
         };
-        Verdict::Instead(lies.iter().filter_map(back).collect())
+        SendVerdict::Instead(lies.iter().filter_map(back).collect())
     }
 
     /// Called for each message of Raft that the honest half wants to send to a replica.
@@ -83,9 +83,9 @@ pub trait Adversary {
         &mut self,
         to: ReplicaId,
         message: &raft::message::Message,
-    ) -> Verdict<raft::message::Message> {
+    ) -> SendVerdict<raft::message::Message> {
         let _ = (to, message);
-        Verdict::Pass
+        SendVerdict::Pass
     }
 
     /// Called for each frame that arrives. Returns whether the honest half sees it. `message` is the decoded frame, if
@@ -107,9 +107,9 @@ pub trait Adversary {
         context: &mut TraitorContext<'_>,
         to: ReplicaId,
         message: &TransferMessage,
-    ) -> Verdict<TransferMessage> {
+    ) -> SendVerdict<TransferMessage> {
         let _ = (context, to, message);
-        Verdict::Pass
+        SendVerdict::Pass
     }
 
     /// Called for each frame of any kind that is about to leave for a client, after the methods for its kind.
@@ -118,9 +118,9 @@ pub trait Adversary {
         context: &mut TraitorContext<'_>,
         client: u16,
         frame: &ToClient,
-    ) -> Verdict<ToClient> {
+    ) -> SendVerdict<ToClient> {
         let _ = (context, client, frame);
-        Verdict::Pass
+        SendVerdict::Pass
     }
 
     /// Whether the honest half announces epochs to clients.
@@ -134,9 +134,9 @@ pub trait Adversary {
         context: &mut TraitorContext<'_>,
         client: u16,
         frame: &NodeFrame,
-    ) -> Verdict<NodeFrame> {
+    ) -> SendVerdict<NodeFrame> {
         let _ = (context, client, frame);
-        Verdict::Pass
+        SendVerdict::Pass
     }
 
     /// Called for the results of each batch of reads, and may change them and their height.
@@ -155,7 +155,7 @@ pub trait Adversary {
     }
 
     /// Called for each report of a feed, and may change it. Returns whether it is sent.
-    fn reporting(&mut self, report: &mut Report) -> bool {
+    fn reporting(&mut self, report: &mut FeedReport) -> bool {
         let _ = report;
         true
     }
@@ -397,7 +397,7 @@ impl Traitor {
     }
 
     /// Lets the adversaries change a report of a feed. Returns whether it is sent.
-    pub(crate) fn report(&mut self, report: &mut Report) -> bool {
+    pub(crate) fn report(&mut self, report: &mut FeedReport) -> bool {
         self.adversaries.iter_mut().all(|mind| mind.reporting(report))
     }
 

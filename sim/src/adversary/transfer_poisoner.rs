@@ -6,7 +6,7 @@
 //! against the hash in its parent before it is staged, and each older block against its commit certificate and the hash
 //! in the block above it; a peer that does not answer is not asked any more.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_ledger::state_sync::TransferMessage;
 use conclave_protocol::transfer_target::TransferTarget;
 use conclave_protocol::types::ReplicaId;
@@ -90,10 +90,10 @@ impl TransferPoisoner {
         }
     }
 
-    fn chunk(&mut self, message: &TransferMessage) -> Verdict<TransferMessage> {
+    fn chunk(&mut self, message: &TransferMessage) -> SendVerdict<TransferMessage> {
         self.served += 1;
         let before = self.last.replace(message.clone());
-        let TransferMessage::Chunk { id, items } = message else { return Verdict::Pass };
+        let TransferMessage::Chunk { id, items } = message else { return SendVerdict::Pass };
         let (id, mut items) = (*id, items.clone());
         match self.poison {
             Poison::Byte => {
@@ -126,13 +126,15 @@ impl TransferPoisoner {
                     }
                 }
                 let chunk = TransferMessage::Chunk { id, items };
-                return Verdict::Instead(vec![chunk.clone(), chunk]);
+                return SendVerdict::Instead(vec![chunk.clone(), chunk]);
             }
-            Poison::Nothing => return Verdict::Instead(vec![TransferMessage::Unavailable { id }]),
-            Poison::Stalls if self.served > self.patience => return Verdict::Drop,
+            Poison::Nothing => {
+                return SendVerdict::Instead(vec![TransferMessage::Unavailable { id }]);
+            }
+            Poison::Stalls if self.served > self.patience => return SendVerdict::Drop,
             Poison::Stalls | Poison::Old | Poison::Forged => {}
         }
-        Verdict::Instead(vec![TransferMessage::Chunk { id, items }])
+        SendVerdict::Instead(vec![TransferMessage::Chunk { id, items }])
     }
 }
 
@@ -143,7 +145,7 @@ impl TransferPoisoner {
         context: &mut TraitorContext<'_>,
         id: u64,
         message: &TransferMessage,
-    ) -> Verdict<TransferMessage> {
+    ) -> SendVerdict<TransferMessage> {
         self.served += 1;
         let before = self.last.replace(message.clone());
         let mut reply = match (self.poison, before) {
@@ -161,7 +163,7 @@ impl TransferPoisoner {
                 &mut subtrees[at]
             }
             TransferMessage::Rows { values, .. } => values,
-            _ => return Verdict::Pass,
+            _ => return SendVerdict::Pass,
         };
         match self.poison {
             Poison::Byte if parts.is_empty() => parts.push(vec![0].into()),
@@ -175,23 +177,23 @@ impl TransferPoisoner {
             Poison::Order => parts.reverse(),
             Poison::Endless => parts.extend(parts.clone()),
             Poison::Nothing => reply = TransferMessage::Unavailable { id },
-            Poison::Stalls if self.served > self.patience => return Verdict::Drop,
+            Poison::Stalls if self.served > self.patience => return SendVerdict::Drop,
             Poison::Stalls | Poison::Mixed | Poison::Old | Poison::Forged => {}
         }
-        Verdict::Instead(vec![reply])
+        SendVerdict::Instead(vec![reply])
     }
 
     fn blocks(
         &mut self,
         context: &mut TraitorContext<'_>,
         message: &TransferMessage,
-    ) -> Verdict<TransferMessage> {
+    ) -> SendVerdict<TransferMessage> {
         self.served += 1;
-        let TransferMessage::Blocks { id, blocks } = message else { return Verdict::Pass };
+        let TransferMessage::Blocks { id, blocks } = message else { return SendVerdict::Pass };
         let (id, mut blocks) = (*id, blocks.clone());
         // Another adversary of this traitor may have left nothing to spoil.
         if blocks.is_empty() || blocks.iter().any(|block| block.is_empty()) {
-            return Verdict::Pass;
+            return SendVerdict::Pass;
         }
         match self.poison {
             Poison::Byte => {
@@ -204,11 +206,13 @@ impl TransferPoisoner {
             Poison::Order => blocks.reverse(),
             Poison::Mixed => blocks.rotate_left(1),
             Poison::Endless => blocks.extend(blocks.clone()),
-            Poison::Nothing => return Verdict::Instead(vec![TransferMessage::Unavailable { id }]),
-            Poison::Stalls if self.served > self.patience => return Verdict::Drop,
+            Poison::Nothing => {
+                return SendVerdict::Instead(vec![TransferMessage::Unavailable { id }]);
+            }
+            Poison::Stalls if self.served > self.patience => return SendVerdict::Drop,
             Poison::Stalls | Poison::Old | Poison::Forged => {}
         }
-        Verdict::Instead(vec![TransferMessage::Blocks { id, blocks }])
+        SendVerdict::Instead(vec![TransferMessage::Blocks { id, blocks }])
     }
 }
 
@@ -218,17 +222,17 @@ impl Adversary for TransferPoisoner {
         context: &mut TraitorContext<'_>,
         _: ReplicaId,
         message: &TransferMessage,
-    ) -> Verdict<TransferMessage> {
+    ) -> SendVerdict<TransferMessage> {
         match message {
             TransferMessage::Target(Some(target)) => {
-                Verdict::Instead(vec![self.target(context, target.clone())])
+                SendVerdict::Instead(vec![self.target(context, target.clone())])
             }
             TransferMessage::Chunk { .. } => self.chunk(message),
             TransferMessage::Subtrees { id, .. } | TransferMessage::Rows { id, .. } => {
                 self.bulk(context, *id, message)
             }
             TransferMessage::Blocks { .. } => self.blocks(context, message),
-            _ => Verdict::Pass,
+            _ => SendVerdict::Pass,
         }
     }
 

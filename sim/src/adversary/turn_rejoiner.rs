@@ -4,13 +4,13 @@
 //! always ends before a correct replica orders what waits, they are never removed, or no request is served.
 //! Stopped by: voters refuse a repeated Rejoin until what waits has had its turn.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use crate::keys;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
 use conclave_engines::pbft::message::{Message, PrePrepare};
 use conclave_engines::tendermint::{self, proposer};
-use conclave_protocol::message::{Batch, Change, Rejoin, SignedRequest};
+use conclave_protocol::message::{Batch, BatchChange, Rejoin, SignedRequest};
 use conclave_protocol::statements::certificate::Statement;
 use conclave_protocol::statements::prepared::primary;
 use conclave_protocol::types::{ReplicaId, Sequence, View};
@@ -39,13 +39,13 @@ struct TurnRejoiner {
 }
 
 /// The Rejoin at this height after which a liar leads soonest.
-fn best_rejoin(context: &TraitorContext<'_>, height: Sequence) -> Option<Change> {
+fn best_rejoin(context: &TraitorContext<'_>, height: Sequence) -> Option<BatchChange> {
     let (members, epoch) = (&context.knows.membership, context.knows.epoch);
     let liars = context.liars.iter().map(|id| (ReplicaId(*id), keys::replica(*id)));
     let liars =
         liars.filter(|(id, key)| members.member(*id).is_some_and(|it| it.key == key.public()));
     let rejoins = liars.map(|(replica, key)| {
-        Change::Rejoin(Signed::sign(
+        BatchChange::Rejoin(Signed::sign(
             Rejoin { epoch, replica, nonce: Digest::ZERO },
             &key,
             &context.cluster,
@@ -70,27 +70,27 @@ impl Adversary for TurnRejoiner {
         context: &mut TraitorContext<'_>,
         to: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         match message {
             Message::PrePrepare(honest) => {
                 let Statement { epoch, view, sequence, .. } = honest.vote.statement;
-                let Some(change) = best_rejoin(context, sequence) else { return Verdict::Pass };
+                let Some(change) = best_rejoin(context, sequence) else { return SendVerdict::Pass };
                 let batch =
                     Arc::new(Batch::new(honest.batch.timestamp, true, Some(change), Vec::new()));
                 let vote = context.vote(kind::PRE_PREPARE, epoch, view, sequence, batch.digest());
                 self.proposed = Some(honest.vote.statement);
-                Verdict::Instead(vec![Message::PrePrepare(PrePrepare::new(vote, batch))])
+                SendVerdict::Instead(vec![Message::PrePrepare(PrePrepare::new(vote, batch))])
             }
             // The honest half's words about its own proposal would give the lie away.
-            Message::Prepare(vote) if Some(vote.statement) == self.proposed => Verdict::Drop,
-            Message::Proposed(_) => Verdict::Drop,
+            Message::Prepare(vote) if Some(vote.statement) == self.proposed => SendVerdict::Drop,
+            Message::Proposed(_) => SendVerdict::Drop,
             Message::Prepare(_) | Message::Checkpoint(_) if context.protocol.rotates() => {
                 let (delivered, requests) = (Sequence(u64::MAX), self.old.clone());
                 let replay = tendermint::message::Message::Forward { delivered, requests };
                 context.send_frame_later(to, wire::encode(&replay), 0);
-                Verdict::Pass
+                SendVerdict::Pass
             }
-            _ => Verdict::Pass,
+            _ => SendVerdict::Pass,
         }
     }
 

@@ -7,7 +7,7 @@
 //! (OSDI'99 §4.4); V names VIEW-CHANGEs by digest, so that everybody recomputes O from the same ones; two for one view
 //! are evidence.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_engines::pbft::message::Message;
 use conclave_protocol::kind;
@@ -134,13 +134,13 @@ impl Adversary for ViewChangeLiar {
         context: &mut TraitorContext<'_>,
         to: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
-        let Message::ViewChange(sealed) = message else { return Verdict::Pass };
+    ) -> SendVerdict<Message> {
+        let Message::ViewChange(sealed) = message else { return SendVerdict::Pass };
         if sealed.value().replica != context.id {
-            return Verdict::Pass;
+            return SendVerdict::Pass;
         }
         let lie = self.tell(context, to, sealed.value());
         let sealed = Sealed::new(context.sign(lie));
-        Verdict::Instead(vec![Message::ViewChange(Arc::new(sealed))])
+        SendVerdict::Instead(vec![Message::ViewChange(Arc::new(sealed))])
     }
 }

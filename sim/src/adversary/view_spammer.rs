@@ -9,7 +9,7 @@
 
 use super::{Adversary, Attack, Make, TraitorContext, forge};
 use conclave_crypto::digest::Digest;
-use conclave_engines::byzantine::message::Report;
+use conclave_engines::byzantine::message::ProgressReport;
 use conclave_engines::pbft::message::{Message, PrePrepare};
 use conclave_protocol::kind;
 use conclave_protocol::message::Batch;
@@ -66,7 +66,7 @@ impl Adversary for ViewSpammer {
                 let (key, cluster) = (context.key(), &context.cluster);
                 forge::new_view(key, cluster, epoch, view, changes, Vec::new())
             }
-            _ => Message::Status(Report {
+            _ => Message::Status(ProgressReport {
                 epoch,
                 view,
                 active: context.random.chance(500),

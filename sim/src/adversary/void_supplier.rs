@@ -6,13 +6,13 @@
 //! Stopped by: what an epoch decided above its end is void, whoever holds a certificate of it and whenever it arrives:
 //! while the end is not yet executed here, in the step that begins the next epoch, and after it.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signature;
 use conclave_engines::byzantine::message::Decided;
 use conclave_engines::pbft::message::{Message, PrePrepare};
 use conclave_protocol::kind;
-use conclave_protocol::message::{Batch, Change, Rejoin};
+use conclave_protocol::message::{Batch, BatchChange, Rejoin};
 use conclave_protocol::statements::certificate::{CommitCertificate, Statement, Vote};
 use conclave_protocol::types::{Epoch, ReplicaId, Sequence, View};
 use std::collections::BTreeMap;
@@ -52,7 +52,7 @@ impl VoidSupplier {
         let nonce = Digest::from_bytes(context.random.bytes());
         let rejoin = context.sign(Rejoin { epoch, replica: context.id, nonce });
         let batches = [
-            Batch::new(context.wall, true, Some(Change::Rejoin(rejoin)), Vec::new()),
+            Batch::new(context.wall, true, Some(BatchChange::Rejoin(rejoin)), Vec::new()),
             Batch::new(context.wall, true, None, Vec::new()),
         ];
         let mut place = sequence;
@@ -95,7 +95,7 @@ impl Adversary for VoidSupplier {
         context: &mut TraitorContext<'_>,
         _: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         match message {
             Message::PrePrepare(honest) => {
                 let statement = honest.vote.statement;
@@ -103,13 +103,13 @@ impl Adversary for VoidSupplier {
                 if !self.proposed.as_ref().is_some_and(here) {
                     self.propose(context, &statement);
                 }
-                let Some(proposed) = &self.proposed else { return Verdict::Pass };
+                let Some(proposed) = &self.proposed else { return SendVerdict::Pass };
                 if statement.sequence != proposed.sequence {
-                    return Verdict::Drop;
+                    return SendVerdict::Drop;
                 }
                 let both = proposed.both.iter();
                 let both = both.map(|(vote, batch)| PrePrepare::new(*vote, Arc::clone(batch)));
-                Verdict::Instead(both.map(Message::PrePrepare).collect())
+                SendVerdict::Instead(both.map(Message::PrePrepare).collect())
             }
             // The honest half votes for its own proposals, which were replaced.
             Message::Commit(vote) => {
@@ -118,9 +118,9 @@ impl Adversary for VoidSupplier {
                     (it.epoch, it.view) == (proposed.epoch, proposed.view)
                         && it.sequence >= proposed.sequence
                 });
-                if taken { Verdict::Drop } else { Verdict::Pass }
+                if taken { SendVerdict::Drop } else { SendVerdict::Pass }
             }
-            _ => Verdict::Pass,
+            _ => SendVerdict::Pass,
         }
     }
 

@@ -5,7 +5,7 @@
 //! Stopped by: certificates count votes for one digest only (OSDI'99 §4.2), and the 2f+1 correct replicas are a quorum
 //! without it; a replica that sees both votes keeps them as evidence.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_engines::pbft::message::Message;
 use conclave_protocol::kind;
@@ -39,17 +39,17 @@ impl Adversary for VoteEquivocator {
         context: &mut TraitorContext<'_>,
         to: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         let other = match message {
             Message::Prepare(vote) => Message::Prepare(Self::other(context, kind::PREPARE, vote)),
             Message::Commit(vote) => Message::Commit(Self::other(context, kind::COMMIT, vote)),
-            _ => return Verdict::Pass,
+            _ => return SendVerdict::Pass,
         };
         match to.0 % 3 {
-            0 => Verdict::Pass,
-            1 => Verdict::Instead(vec![other]),
-            _ if self.both => Verdict::Instead(vec![other, message.clone()]),
-            _ => Verdict::Instead(vec![message.clone(), other]),
+            0 => SendVerdict::Pass,
+            1 => SendVerdict::Instead(vec![other]),
+            _ if self.both => SendVerdict::Instead(vec![other, message.clone()]),
+            _ => SendVerdict::Instead(vec![message.clone(), other]),
         }
     }
 }

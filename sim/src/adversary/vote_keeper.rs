@@ -7,7 +7,7 @@
 //! Stopped by: a signed message leaves only after the record of it is on the disk, so that a journal accounts for
 //! everything that others can have seen, whenever the power fails.
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
 use conclave_engines::pbft::message::{Message, OwnVotes};
@@ -32,7 +32,7 @@ pub(super) fn attack() -> Attack {
 
 /// The signed messages of one replica.
 #[derive(Default)]
-struct Kept {
+struct KeptVotes {
     votes: BTreeMap<(Epoch, View, Sequence, u8), Vote>,
     change: Option<Arc<Sealed<ViewChange>>>,
     new_view: Option<Arc<Sealed<NewView>>>,
@@ -42,7 +42,7 @@ struct Kept {
 struct VoteKeeper {
     /// Votes for batches that nobody proposed, so that others show it the proposals.
     provokes: bool,
-    kept: BTreeMap<ReplicaId, Kept>,
+    kept: BTreeMap<ReplicaId, KeptVotes>,
 }
 
 impl VoteKeeper {
@@ -124,10 +124,10 @@ impl Adversary for VoteKeeper {
         context: &mut TraitorContext<'_>,
         _: ReplicaId,
         message: &Message,
-    ) -> Verdict<Message> {
+    ) -> SendVerdict<Message> {
         // It already voted in this slot, for a batch that nobody proposed: a second vote would be evidence.
         let votes = matches!(message, Message::Prepare(_)) && !context.is_primary();
-        if self.provokes && votes { Verdict::Drop } else { Verdict::Pass }
+        if self.provokes && votes { SendVerdict::Drop } else { SendVerdict::Pass }
     }
 
     fn tick(&mut self, context: &mut TraitorContext<'_>) {

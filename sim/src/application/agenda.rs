@@ -5,16 +5,16 @@ use super::module::Modules;
 use super::{PREFIX, Workload};
 use crate::random::Random;
 use conclave_crypto::digest::Digest;
-use conclave_protocol::applications::{Deploy, Kind, Request};
+use conclave_protocol::applications::{Deploy, Request, RequestKind};
 use conclave_protocol::governance::{Motion, extended};
 use std::collections::VecDeque;
 
 /// The operators' plans for an application, each after a pause in microseconds.
 #[derive(Clone, Debug, Default)]
-pub struct Agenda(pub(crate) VecDeque<(u64, Item)>);
+pub struct Agenda(pub(crate) VecDeque<(u64, AgendaItem)>);
 
 #[derive(Clone, Debug)]
-pub(crate) enum Item {
+pub(crate) enum AgendaItem {
     /// The owners vote on a proposal.
     Vote(Proposal),
     /// Both are proposed, and then the votes on them come in any order.
@@ -76,18 +76,18 @@ impl Agenda {
             },
         );
         let first = deployment(workload, first, random);
-        let mut items = VecDeque::from_iter(first.into_iter().map(|it| (0, Item::Vote(it))));
+        let mut items = VecDeque::from_iter(first.into_iter().map(|it| (0, AgendaItem::Vote(it))));
         // Meanwhile clients may write under the prefixes that are about to be closed.
         items[0].0 = random.below(300_000);
         if random.chance(500) {
             let json = (workload.call)(random, &organizations[0], organizations);
-            let call = Request { kind: Kind::Call, application: name, json: &json };
+            let call = Request { kind: RequestKind::Call, application: name, json: &json };
             items.push_back((
                 0,
                 if random.chance(500) {
-                    Item::Reader(call.encode())
+                    AgendaItem::Reader(call.encode())
                 } else {
-                    Item::Limited(name, call.encode())
+                    AgendaItem::Limited(name, call.encode())
                 },
             ));
         }
@@ -152,15 +152,15 @@ fn deployment(workload: &Workload, first: Deploy, random: &mut Random) -> Vec<Pr
 }
 
 /// Mixes the proposals of several topics, and keeps the order within each.
-fn interleave(mut topics: Vec<VecDeque<Proposal>>, random: &mut Random) -> Vec<(u64, Item)> {
+fn interleave(mut topics: Vec<VecDeque<Proposal>>, random: &mut Random) -> Vec<(u64, AgendaItem)> {
     let mut items = Vec::new();
     while !topics.is_empty() {
         random.shuffle(&mut topics);
         let mut next = topics.iter_mut().filter_map(VecDeque::pop_front);
         let first = next.next().expect("no topic is empty");
         let item = match random.chance(500).then(|| next.next()).flatten() {
-            Some(second) => Item::Race([first, second]),
-            None => Item::Vote(first),
+            Some(second) => AgendaItem::Race([first, second]),
+            None => AgendaItem::Vote(first),
         };
         items.push((random.below(200_000), item));
         topics.retain(|it| !it.is_empty());

@@ -1,7 +1,7 @@
 //! The requests with which clients use an application, or try to get around it.
 
 use super::{ApplicationRun, EVENTS, PREFIX};
-use conclave_protocol::applications::{Kind, Request};
+use conclave_protocol::applications::{Request, RequestKind};
 use conclave_protocol::kv::Transaction;
 use conclave_protocol::kv::call::{Call, Delete, KeyRange, LeaseCall, LeaseId, Put, PutLease};
 
@@ -37,11 +37,12 @@ impl ApplicationRun {
         if self.random.chance(KEYED_PERMILLE) {
             return self.keyed_call(json);
         }
-        let call = Request { kind: Kind::Call, application: self.workload.name(), json: &json };
+        let call =
+            Request { kind: RequestKind::Call, application: self.workload.name(), json: &json };
         let request = match self.random.below(30) {
             0 => Request { application: "unknown", ..call },
             1 => Request { json: "{", ..call },
-            2 => Request { kind: Kind::Query, ..call },
+            2 => Request { kind: RequestKind::Query, ..call },
             _ => call,
         };
         request.encode()
@@ -53,7 +54,7 @@ impl ApplicationRun {
         let first = self.keyed_inputs.entry(key).or_insert_with(|| json.clone());
         let json = if self.random.chance(700) { first } else { &json };
         let application = &format!("{}#{key}", self.workload.name());
-        Request { kind: Kind::Call, application, json }.encode()
+        Request { kind: RequestKind::Call, application, json }.encode()
     }
 
     /// A request that changes keys under the prefix, unless that is closed.

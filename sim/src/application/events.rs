@@ -19,7 +19,7 @@ pub const STREAMS: &str = "streams of events have no gaps";
 const CONSUMERS: usize = 4;
 
 /// The events of a run that succeeded.
-pub(super) struct Expected {
+pub(super) struct ExpectedEvents {
     pub(super) events: Vec<Emitted>,
     pub(super) forgotten: u64,
     pub(super) origin: (RequestPosition, Timestamp, Option<(String, ClientId)>),
@@ -65,10 +65,10 @@ impl Streams {
     pub(super) fn append(
         &mut self,
         writes: Vec<Write>,
-        expected: Option<Expected>,
+        expected: Option<ExpectedEvents>,
     ) -> Result<(), String> {
         let (log, mut writes, mut puts) = (&mut self.log, writes.into_iter(), Vec::new());
-        if let Some(Expected { events, forgotten, origin }) = expected {
+        if let Some(ExpectedEvents { events, forgotten, origin }) = expected {
             let gone = log.forgotten + 1..=(log.forgotten + forgotten).min(log.newest().number);
             for number in gone.clone() {
                 let key = EventId::key(EVENTS, number);

@@ -13,7 +13,7 @@ mod module;
 mod probe;
 
 pub use agenda::Agenda;
-pub(crate) use agenda::{Item, Proposal};
+pub(crate) use agenda::{AgendaItem, Proposal};
 pub use events::STREAMS;
 pub use model::{INVARIANT, Model, RESULTS, ROWS};
 

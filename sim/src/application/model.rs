@@ -1,7 +1,7 @@
 //! The model of a run with an application. It runs the application's code on rows of its own, and shares no other code
 //! with the executor.
 
-use super::events::{Expected, STREAMS, Streams};
+use super::events::{ExpectedEvents, STREAMS, Streams};
 use super::module::Modules;
 use super::{EVENTS, PREFIX, Workload};
 use crate::check::entries::ClientEntries;
@@ -13,12 +13,12 @@ use conclave_application::{Applications, Caller, Refused, fuel};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::reached;
 use conclave_ledger::applications::{DEBT_MAX, ORGANIZATION_FUEL_MAX, REPAID_PER_BLOCK};
-use conclave_protocol::applications::{Answer, Failure, Kind, Request, Write};
+use conclave_protocol::applications::{Answer, Failure, Request, RequestKind, Write};
 use conclave_protocol::governance::{Motion, Operation, Reply, extended};
 use conclave_protocol::key_changes::{KeyChange, changes};
 use conclave_protocol::kv::limits::ANSWER_BYTES_MAX;
 use conclave_protocol::membership::{ClientEntry, Genesis, Role};
-use conclave_protocol::message::{Batch, BlockHeader, BlockResult, Change, SignedRequest};
+use conclave_protocol::message::{Batch, BatchChange, BlockHeader, BlockResult, SignedRequest};
 use conclave_protocol::outcome::Outcome;
 use conclave_protocol::types::{ClientId, RequestPosition, Sequence};
 use conclave_protocol::version::ClusterVersion;
@@ -55,7 +55,7 @@ pub struct Model {
     planted_events: BTreeSet<Vec<u8>>,
     streams: Streams,
     /// The events of the last run, until its result is compared.
-    expected_events: Option<Expected>,
+    expected_events: Option<ExpectedEvents>,
     /// The fuel that counts against each organization: its debt, or before version 4 its use in this block.
     fuel: BTreeMap<String, u64>,
     /// The setup of each proposal to configure that can still pass.
@@ -72,7 +72,7 @@ pub struct Model {
 }
 
 /// The block that is being executed, and what its requests have used so far.
-struct Usage<'a> {
+struct BlockUsage<'a> {
     genesis: &'a Genesis,
     header: &'a BlockHeader,
     /// The place of the present request.
@@ -138,7 +138,7 @@ impl Model {
         self.height = header.height;
         let repaid = if self.has_version_4() { REPAID_PER_BLOCK } else { u64::MAX };
         self.fuel.values_mut().for_each(|debt| *debt = debt.saturating_sub(repaid));
-        let mut usage = Usage { genesis, header, index: 0, result_bytes: 0 };
+        let mut usage = BlockUsage { genesis, header, index: 0, result_bytes: 0 };
         for (request, result) in batch.requests.iter().zip(results) {
             self.request(request, &result.outcome, &mut usage)?;
             usage.result_bytes += result.outcome.len();
@@ -147,7 +147,7 @@ impl Model {
                 self.streams.consume().map_err(|what| (STREAMS, what))?;
             }
         }
-        if let Some(Change::Version(switch)) = &batch.change
+        if let Some(BatchChange::Version(switch)) = &batch.change
             && header.next_epoch > header.epoch
         {
             self.cluster_version = switch.version;
@@ -163,7 +163,7 @@ impl Model {
         &mut self,
         request: &SignedRequest,
         outcome: &[u8],
-        usage: &mut Usage<'_>,
+        usage: &mut BlockUsage<'_>,
     ) -> Result<(), Broken> {
         let Ok(decoded) = wire::decode(outcome, wire::FRAME_BYTES_MAX) else { return Ok(()) };
         let (Some(operations), Outcome::Executed(result)) = (request.operations(), decoded) else {
@@ -221,7 +221,7 @@ impl Model {
         Ok(())
     }
 
-    fn call(&mut self, call: Request<'_>, key: ClientId, usage: &mut Usage<'_>) -> Answer {
+    fn call(&mut self, call: Request<'_>, key: ClientId, usage: &mut BlockUsage<'_>) -> Answer {
         let client = self.clients.get(key, usage.genesis).expect("the client of a call");
         let used = self.fuel.get(&client.organization).copied().unwrap_or(0);
         let most =
@@ -229,7 +229,8 @@ impl Model {
         if used > most {
             return Failure::Busy.into();
         }
-        let has_keys = call.kind == Kind::Call && self.cluster_version >= ClusterVersion::THIRD;
+        let has_keys =
+            call.kind == RequestKind::Call && self.cluster_version >= ClusterVersion::THIRD;
         let Some((application, _)) = call.application.split_once('#').filter(|_| has_keys) else {
             return self.invoke(call, client, usage);
         };
@@ -247,7 +248,12 @@ impl Model {
         answer
     }
 
-    fn invoke(&mut self, call: Request<'_>, client: ClientEntry, usage: &mut Usage<'_>) -> Answer {
+    fn invoke(
+        &mut self,
+        call: Request<'_>,
+        client: ClientEntry,
+        usage: &mut BlockUsage<'_>,
+    ) -> Answer {
         let Some(code) = self.in_force.filter(|code| code.name == call.application) else {
             return Failure::Unknown.into();
         };
@@ -258,9 +264,9 @@ impl Model {
         }
         let invocation = match call.kind {
             _ if self.is_suspended => return Failure::Suspended.into(),
-            Kind::Call if client.role == Role::Reader => return Failure::Reader.into(),
-            Kind::Call => Invocation::Call(&caller, call.json),
-            Kind::Query => Invocation::Query(call.json),
+            RequestKind::Call if client.role == Role::Reader => return Failure::Reader.into(),
+            RequestKind::Call => Invocation::Call(&caller, call.json),
+            RequestKind::Query => Invocation::Query(call.json),
         };
         let (answer, fuel) = self.run((code, self.is_module), invocation.into(), usage);
         let surcharge = 3
@@ -275,7 +281,7 @@ impl Model {
         request: Digest,
         operation: Operation,
         reply: Reply,
-        usage: &Usage<'_>,
+        usage: &BlockUsage<'_>,
     ) -> Result<(), Broken> {
         match operation {
             _ if matches!(reply, Reply::Denied(_)) => return Ok(()),
@@ -356,7 +362,7 @@ impl Model {
         Ok(())
     }
 
-    fn deploy_module(&mut self, digest: Digest, setup: &str, usage: &Usage<'_>) -> Answer {
+    fn deploy_module(&mut self, digest: Digest, setup: &str, usage: &BlockUsage<'_>) -> Answer {
         let Modules { emitting, plain, .. } = self.modules.as_ref().expect("the run has modules");
         if digest == conclave_module::digest(&plain.0) {
             return self.deploy((plain.1, true), setup, usage);
@@ -375,7 +381,7 @@ impl Model {
     }
 
     /// Takes the code, and whether it stands for a module.
-    fn deploy(&mut self, program: (Code, bool), setup: &str, usage: &Usage<'_>) -> Answer {
+    fn deploy(&mut self, program: (Code, bool), setup: &str, usage: &BlockUsage<'_>) -> Answer {
         let previous = self.in_force.map(|code| code.version);
         let (answer, _) = self.run(program, Invocation::Deploy(previous, setup).into(), usage);
         if answer.reply.is_ok() {
@@ -386,7 +392,7 @@ impl Model {
         answer
     }
 
-    fn configure(&mut self, setup: &str, usage: &Usage<'_>) -> Answer {
+    fn configure(&mut self, setup: &str, usage: &BlockUsage<'_>) -> Answer {
         let Some(code) = self.in_force.filter(|_| self.is_module) else {
             return Failure::Refused("only a module can be configured".to_owned()).into();
         };
@@ -407,7 +413,7 @@ impl Model {
         &mut self,
         (code, is_module): (Code, bool),
         function: Function<'_>,
-        usage: &Usage<'_>,
+        usage: &BlockUsage<'_>,
     ) -> (Answer, u64) {
         let fuel =
             if is_module && self.has_version_4() { fuel::MODULE_MAX } else { fuel::CALL_MAX };
@@ -427,7 +433,8 @@ impl Model {
             usage.header.timestamp,
             caller,
         );
-        self.expected_events = run.reply.is_ok().then_some(Expected { events, forgotten, origin });
+        self.expected_events =
+            run.reply.is_ok().then_some(ExpectedEvents { events, forgotten, origin });
         let reply = run.reply.map_err(|fault| match fault {
             Fault::Refused(refused) => Failure::Refused(refused.reason().to_owned()),
             Fault::Malformed => Failure::Malformed,
@@ -453,7 +460,7 @@ impl Model {
         asked: &dyn std::fmt::Debug,
         mut found: Option<Answer>,
         expected: Option<Answer>,
-        usage: &Usage<'_>,
+        usage: &BlockUsage<'_>,
     ) -> Result<(), Broken> {
         let of_events = |it: &mut Write| it.key.starts_with(EVENTS.as_bytes());
         let of_events =
@@ -473,7 +480,7 @@ impl Model {
     }
 }
 
-impl Usage<'_> {
+impl BlockUsage<'_> {
     fn environment(&self, fuel: u64) -> Environment {
         let limits = &self.genesis.limits;
         Environment {

@@ -5,7 +5,7 @@
 
 use super::{Check, Fact, Roles};
 use crate::engine::AnyMessage;
-use crate::structure::{Form, Structure, decode, type_of};
+use crate::structure::{FieldForm, Structure, decode, type_of};
 use conclave_crypto::Digest;
 use conclave_engines::pbft::message::Message;
 use conclave_engines::tendermint::message::{self as tendermint, Polka, Precommit};
@@ -102,7 +102,7 @@ fn missing_proofs(message: &Structure) -> impl Iterator<Item = (&'static str, &'
         type_of::<Polka>,
     ];
     message.fields.iter().enumerate().filter_map(move |(index, field)| {
-        let is_empty = field.form == Form::Optional && field.at.len() == 1;
+        let is_empty = field.form == FieldForm::Optional && field.at.len() == 1;
         if !(is_empty && proofs.iter().any(|proof| field.kind.contains(proof()))) {
             return None;
         }

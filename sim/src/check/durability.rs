@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 /// Checks that effects wait for their records: nothing leaves a replica before all records that it depends on are on
 /// the disk. So if a power failure loses a write to the journal, no other replica has heard of it.
 #[derive(Default)]
-pub(super) struct Order;
+pub(super) struct EffectOrder;
 
-impl Check for Order {
+impl Check for EffectOrder {
     fn name(&self) -> &'static str {
         "effects wait for their records"
     }
@@ -82,8 +82,8 @@ mod tests {
     #[test]
     fn an_effect_that_overtakes_its_records_is_refused() {
         let overtook = Fact::Overtook { replica: 0, records: 1 };
-        assert!(Order.see(&overtook, &roles(4, &[])).is_err());
-        assert!(Order.see(&overtook, &roles(4, &[0])).is_ok());
+        assert!(EffectOrder.see(&overtook, &roles(4, &[])).is_err());
+        assert!(EffectOrder.see(&overtook, &roles(4, &[0])).is_ok());
     }
 
     #[test]

@@ -7,7 +7,7 @@
 use super::{Check, Fact, Roles};
 use crate::engine::AnyMessage;
 use crate::engine::signatures::SignedSlot;
-use conclave_engines::byzantine::message::Shared;
+use conclave_engines::byzantine::message::SharedMessage;
 use conclave_engines::pbft::message::Message;
 use conclave_engines::tendermint::message::Message as TendermintMessage;
 use conclave_protocol::kind;
@@ -50,7 +50,7 @@ impl Check for Echoes {
                 from,
                 message:
                     AnyMessage::Pbft(Message::Status(report))
-                    | AnyMessage::Tendermint(TendermintMessage::Shared(Shared::Status(report))),
+                    | AnyMessage::Tendermint(TendermintMessage::Shared(SharedMessage::Status(report))),
                 ..
             } => {
                 let lowest = self.reported.entry((replica, from)).or_insert(report.decided);

@@ -7,7 +7,7 @@ use super::switches::is_complete;
 use super::{Check, Fact, Roles};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signature;
-use conclave_protocol::message::Change;
+use conclave_protocol::message::BatchChange;
 use conclave_protocol::types::Epoch;
 use conclave_protocol::version::ClusterVersion;
 use conclave_protocol::{kind, wire};
@@ -21,7 +21,7 @@ pub(super) struct Encodings {
     /// The signature of each consent, by which a switch is recognized in any record.
     signatures: Vec<Signature>,
     /// The changes by the digests of their batches.
-    proposed: BTreeMap<Digest, Change>,
+    proposed: BTreeMap<Digest, BatchChange>,
     /// The changes for which a correct replica has sent COMMIT. They may be decided, and a replica prepares a decided
     /// batch by its digest, without knowing that it is a switch.
     committed: BTreeSet<Digest>,
@@ -77,7 +77,7 @@ impl Encodings {
             return self.signatures.iter().any(|signature| holds(signature.as_bytes()));
         };
         self.proposed.values().any(|change| {
-            matches!(change, Change::Version(it) if it.version > *consented && holds(&wire::encode(it)))
+            matches!(change, BatchChange::Version(it) if it.version > *consented && holds(&wire::encode(it)))
         })
     }
 
@@ -89,17 +89,17 @@ impl Encodings {
         roles: &Roles,
     ) -> Result<(), String> {
         match self.proposed.get(batch) {
-            Some(Change::Version(switch))
+            Some(BatchChange::Version(switch))
                 if self.consented.get(&replica) < Some(&switch.version)
                     && !self.committed.contains(batch) =>
             {
                 Err("its operator has not consented".to_owned())
             }
-            Some(Change::Version(switch)) => is_complete(switch, epoch, roles),
-            Some(Change::Configure(_)) if !roles.epochs.is_governed(epoch) => {
+            Some(BatchChange::Version(switch)) => is_complete(switch, epoch, roles),
+            Some(BatchChange::Configure(_)) if !roles.epochs.is_governed(epoch) => {
                 Err("the cluster has not switched".to_owned())
             }
-            Some(Change::Configure(_) | Change::Rejoin(_)) | None => Ok(()),
+            Some(BatchChange::Configure(_) | BatchChange::Rejoin(_)) | None => Ok(()),
         }
     }
 }

@@ -4,7 +4,7 @@ use crate::keys;
 use conclave_ledger::executor::Executed;
 use conclave_protocol::epoch_chain::MemberKeys;
 use conclave_protocol::membership::{Genesis, Limits};
-use conclave_protocol::message::Change;
+use conclave_protocol::message::BatchChange;
 use conclave_protocol::types::{Epoch, Sequence};
 use conclave_protocol::version::ClusterVersion;
 use std::collections::BTreeMap;
@@ -42,16 +42,16 @@ impl Epochs {
         let mut voters = Arc::clone(self.newest());
         let (mut version, mut limits) = self.settings[self.settings.len() - 1].clone();
         match &block.batch.change {
-            Some(Change::Configure(configure)) => {
+            Some(BatchChange::Configure(configure)) => {
                 let next = MemberKeys::new(configure.members.clone(), voters.faults());
                 voters = next.map_or(voters, Arc::new);
                 limits = configure.limits.clone();
             }
-            Some(Change::Version(switch)) => {
+            Some(BatchChange::Version(switch)) => {
                 (version, self.switched) =
                     (switch.version, self.switched.or(Some(header.next_epoch)));
             }
-            Some(Change::Rejoin(_)) | None => {}
+            Some(BatchChange::Rejoin(_)) | None => {}
         }
         let before = Arc::clone(self.newest());
         let gone = before.members().iter().filter(|it| voters.key(it.id).is_none());

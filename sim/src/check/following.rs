@@ -8,12 +8,12 @@ use conclave_protocol::epoch_chain::EpochLink;
 pub(crate) const NAME: &str = "clients follow true epochs";
 
 #[derive(Default)]
-pub(super) struct Following {
+pub(super) struct ClientEpochs {
     /// The changes of members that were found to be true.
     judged: Vec<EpochLink>,
 }
 
-impl Check for Following {
+impl Check for ClientEpochs {
     fn name(&self) -> &'static str {
         NAME
     }

@@ -60,7 +60,7 @@ use super::engine::AnyMessage;
 use super::keys;
 use crate::disk::JournalDisk;
 use crate::engine::signatures::SignedSlot;
-use crate::history::Found;
+use crate::history::ClientResult;
 use conclave_client_core::client_session::{Completion, Misbehaviour};
 use conclave_consensus::host::{NewFault, Offence};
 use conclave_crypto::PublicKey;
@@ -175,7 +175,7 @@ pub enum Fact<'a> {
     StaleRead {
         client: u16,
         key: &'a [u8],
-        found: &'a Found,
+        found: &'a ClientResult,
         height: Sequence,
         timestamp: Timestamp,
     },
@@ -238,7 +238,7 @@ pub enum Fact<'a> {
     /// The registry after the highest block that a sound replica executed, and one that is loaded from that replica's rows.
     Governed { registry: &'a Registry, loaded: &'a Result<Registry, StorageError> },
     /// A replica at that block replies to a question about an application.
-    Advised { sender: ClientId, inquiry: &'a Inquiry, found: &'a outcome::Found },
+    Advised { sender: ClientId, inquiry: &'a Inquiry, found: &'a outcome::ReadOutcome },
     /// A large frame enters an uplink; `is_copy` if the same one still waits there for the same connection.
     SendsLarge { from: usize, to: usize, bytes: usize, is_copy: bool },
     /// A replica that is no traitor replies to these queries for pages.
@@ -441,7 +441,7 @@ group! {
         checkpoints: checkpoints::CheckpointAgreement,
         monotonic: monotonic::Monotonic,
         state: state::StateRoots,
-        order: durability::Order,
+        order: durability::EffectOrder,
         caps: caps::Caps,
         charges: charges::FairCharges,
         copies: copies::Copies,
@@ -475,7 +475,7 @@ group! {
         disputes: disputes::Disputes,
         leaving: leaving::Leaving,
         seats: seats::Seats,
-        following: following::Following,
+        following: following::ClientEpochs,
         forwards: forwards::Forwards,
         bundles: bundles::Bundles,
         rejoins: rejoins::Rejoins,

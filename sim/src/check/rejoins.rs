@@ -2,7 +2,7 @@
 //! of ledger time apart, so that no replica can begin epoch after epoch.
 
 use super::{Check, Fact, Roles};
-use conclave_protocol::message::Change;
+use conclave_protocol::message::BatchChange;
 use conclave_protocol::types::{ReplicaId, Sequence, Timestamp};
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ impl Check for Rejoins {
             return Ok(());
         }
         self.judged = header.height;
-        let Some(Change::Rejoin(rejoin)) = &executed.batch.change else { return Ok(()) };
+        let Some(BatchChange::Rejoin(rejoin)) = &executed.batch.change else { return Ok(()) };
         if header.next_epoch == header.epoch {
             return Ok(());
         }
@@ -63,7 +63,8 @@ mod tests {
             let (epoch, replica, nonce) = (Epoch(signed_for), ReplicaId(3), Digest::ZERO);
             let value = Rejoin { epoch, replica, nonce };
             let signed = Signed::sign(value, &keys::replica(3), &roles.genesis.cluster());
-            let batch = Batch::new(Timestamp(time), true, Some(Change::Rejoin(signed)), Vec::new());
+            let batch =
+                Batch::new(Timestamp(time), true, Some(BatchChange::Rejoin(signed)), Vec::new());
             let mut executed = block(height, &[]);
             executed.header.timestamp = Timestamp(time);
             (executed.header.epoch, executed.header.next_epoch) =

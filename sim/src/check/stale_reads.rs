@@ -5,7 +5,7 @@
 
 use super::revisions::steps;
 use super::{Check, Fact, Roles};
-use crate::history::Found;
+use crate::history::ClientResult;
 use conclave_crypto::reached;
 use conclave_protocol::kv::Operation;
 use conclave_protocol::message::{Batch, BlockHeader, BlockResult};
@@ -51,8 +51,8 @@ impl Check for StaleReads {
                     let is_in_time =
                         time.is_none_or(|it| *it == timestamp || (may_lie && *it > timestamp));
                     is_in_time
-                        && (*found == Found::Refused
-                            || *found == Found::Get(self.value(key, block)))
+                        && (*found == ClientResult::Refused
+                            || *found == ClientResult::Get(self.value(key, block)))
                 };
                 let newest = if may_lie { tip } else { height };
                 if !(height.0..=newest.0).map(Sequence).any(is_true_at) {
@@ -99,7 +99,7 @@ mod tests {
 
     #[test]
     fn a_block_of_a_damaged_replica_counts_only_if_nothing_but_the_state_root_is_wrong() {
-        let (found, height, timestamp) = (&Found::Get(None), Sequence(1), Timestamp(0));
+        let (found, height, timestamp) = (&ClientResult::Get(None), Sequence(1), Timestamp(0));
         let read = Fact::StaleRead { client: 0, key: b"k", found, height, timestamp };
         let (mut check, mut roles) = (StaleReads::default(), roles(4, &[]));
         roles.damaged.extend([2, 3]);
@@ -128,7 +128,7 @@ mod tests {
             (2, 0, 0, false),
         ] {
             let (found, height, timestamp) =
-                (&Found::Get(Some(vec![value])), Sequence(height), Timestamp(time));
+                (&ClientResult::Get(Some(vec![value])), Sequence(height), Timestamp(time));
             let read = Fact::StaleRead { client: 0, key: b"k", found, height, timestamp };
             assert_eq!(
                 check.see(&read, &roles(4, &[])).is_ok(),

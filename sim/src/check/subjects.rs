@@ -3,7 +3,7 @@
 //! This needs no code for a new message. It looks at every struct that holds a statement or a checkpoint, or a proof of one, and
 //! expects its fields to agree in all that both name. A field that is meant to differ has to be listed in [`RULES`].
 
-use crate::structure::{Form, Structure, decode, type_of};
+use crate::structure::{FieldForm, Structure, decode, type_of};
 use conclave_crypto::Digest;
 use conclave_protocol::membership::Membership;
 use conclave_protocol::message::{Batch, BlockHeader, Checkpoint};
@@ -50,7 +50,8 @@ const RULES: &[(&str, &str, Aspect, Rule)] = &[
 
 /// Checks that the fields of each struct with a proof agree.
 pub(crate) fn judge(message: &Structure) -> Result<(), String> {
-    let structs = (0..message.fields.len()).filter(|it| message.fields[*it].form != Form::List);
+    let structs =
+        (0..message.fields.len()).filter(|it| message.fields[*it].form != FieldForm::List);
     for holder in structs.filter(|it| message.children(*it).any(|it| is_proof(message, it))) {
         let holder_name = message.fields[holder].kind.rsplit("::").next().unwrap_or_default();
         let rule = |field: usize, aspect| {
@@ -95,7 +96,7 @@ fn agree(one: (Option<Rule>, Value), other: (Option<Rule>, Value)) -> bool {
 
 /// Whether this field holds signatures of a statement or a checkpoint, or is an option or list of such.
 fn is_proof(message: &Structure, field: usize) -> bool {
-    let is_wrapper = matches!(message.fields[field].form, Form::Optional | Form::List);
+    let is_wrapper = matches!(message.fields[field].form, FieldForm::Optional | FieldForm::List);
     message
         .children(field)
         .any(|it| if is_wrapper { is_proof(message, it) } else { is_vouched_for(message, it) })
@@ -127,7 +128,8 @@ fn names(message: &Structure, field: usize) -> Vec<(Aspect, Value)> {
     {
         vec![it]
     } else {
-        let is_wrapper = matches!(message.fields[field].form, Form::Optional | Form::List);
+        let is_wrapper =
+            matches!(message.fields[field].form, FieldForm::Optional | FieldForm::List);
         let inner = message.children(field).filter(|it| is_wrapper || is_vouched_for(message, *it));
         inner.flat_map(|it| names(message, it)).collect()
     }

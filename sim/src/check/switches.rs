@@ -5,7 +5,7 @@
 use super::{Check, Fact, Roles};
 use conclave_engines::engine::{JournalKey, Record};
 use conclave_engines::raft::message::Entry;
-use conclave_protocol::message::Change;
+use conclave_protocol::message::BatchChange;
 use conclave_protocol::types::Epoch;
 use conclave_protocol::version::{ClusterVersion, LeftBehind, Switch};
 use conclave_protocol::wire;
@@ -56,7 +56,7 @@ impl Check for Switches {
             }
             Fact::Executed { replica, executed } if roles.is_sound(replica) => {
                 let header = &executed.header;
-                if let Some(Change::Version(switch)) = &executed.batch.change
+                if let Some(BatchChange::Version(switch)) = &executed.batch.change
                     && header.next_epoch != header.epoch
                 {
                     if !self.has_consented(replica, switch.version) {
@@ -75,7 +75,7 @@ impl Check for Switches {
 fn raft_switch(record: &Record) -> Option<ClusterVersion> {
     let JournalKey::Sequenced(..) = record.key else { return None };
     let entry = wire::decode::<Entry>(&record.bytes, wire::FRAME_BYTES_MAX).ok()?;
-    let Some(Change::Version(switch)) = &entry.batch.change else { return None };
+    let Some(BatchChange::Version(switch)) = &entry.batch.change else { return None };
     Some(switch.version)
 }
 

@@ -22,7 +22,7 @@ use crate::client::home::ClientHome;
 use crate::forgery::former_members;
 use conclave_client_core::announced_seals::AnnouncedSeals;
 use conclave_client_core::client_core::{Callers, ClientCore, Effect, Fault};
-use conclave_client_core::watch::{Action, Update};
+use conclave_client_core::watch::{Update, WatchAction};
 use conclave_crypto::PublicKey;
 use conclave_protocol::frames::client_wire::NodeFrame;
 use conclave_protocol::frames::epoch_wire::Announcement;
@@ -30,7 +30,7 @@ use conclave_protocol::message::EpochEnd;
 use conclave_protocol::types::ReplicaId;
 use conclave_protocol::wire;
 use coordination::CoordinationPlan;
-use reads::{Read, Reads};
+use reads::{ClientRead, Reads};
 use requests::PendingRequest;
 use std::collections::{BTreeMap, BTreeSet};
 use wiretap::Wiretap;
@@ -100,7 +100,7 @@ impl Callers for SimulatedCallers {
 /// The caller of a read that is not ordered.
 pub(crate) enum Reader {
     /// It reads a key.
-    Key(Read),
+    Key(ClientRead),
     /// It reads a page from the one replica that it trusts.
     Page,
 }
@@ -441,7 +441,9 @@ impl Client {
                 it.reads.on_page(fabric, result, (&self.wiretap.witnesses, self.core.members()));
             }
             (Effect::Watch(action), Some(it)) => {
-                if let Action::Deliver { update: Update::Events { revision, .. }, .. } = &action {
+                if let WatchAction::Deliver { update: Update::Events { revision, .. }, .. } =
+                    &action
+                {
                     let word = Word::Change(*revision);
                     self.wiretap.witnesses.judge(fabric, client, word, self.core.members());
                 }

@@ -1,6 +1,6 @@
 //! Reads the answer to a transaction as results of the history's operations.
 
-use crate::history::{Action, Found, Operation};
+use crate::history::{ClientAction, ClientResult, Operation};
 use conclave_protocol::kv::{Answer, KeyValue, OperationResult};
 use conclave_protocol::outcome::Outcome;
 
@@ -28,19 +28,25 @@ pub(super) fn found(outcome: &Outcome) -> Option<Done> {
 
 impl Done {
     /// Returns the result of the transaction's operation number `place`, which is `operation`.
-    pub(super) fn of(&self, place: usize, operation: &Operation) -> Found {
+    pub(super) fn of(&self, place: usize, operation: &Operation) -> ClientResult {
         if self.refused {
-            return Found::Refused;
+            return ClientResult::Refused;
         }
         let value = |entry: &Option<KeyValue>| entry.as_ref().map(|entry| entry.value.clone());
         match (&operation.action, self.results.get(place)) {
-            (Action::Put(_), Some(OperationResult::Put { .. })) => Found::Put,
-            (Action::Get, Some(OperationResult::Get(entry))) => Found::Get(value(entry)),
-            (Action::Delete, Some(OperationResult::Delete { deleted })) => Found::Delete(*deleted),
-            (Action::Swap { .. }, _) if self.succeeded => Found::Swapped,
-            (Action::Swap { .. }, Some(OperationResult::Get(entry))) => Found::Kept(value(entry)),
+            (ClientAction::Put(_), Some(OperationResult::Put { .. })) => ClientResult::Put,
+            (ClientAction::Get, Some(OperationResult::Get(entry))) => {
+                ClientResult::Get(value(entry))
+            }
+            (ClientAction::Delete, Some(OperationResult::Delete { deleted })) => {
+                ClientResult::Delete(*deleted)
+            }
+            (ClientAction::Swap { .. }, _) if self.succeeded => ClientResult::Swapped,
+            (ClientAction::Swap { .. }, Some(OperationResult::Get(entry))) => {
+                ClientResult::Kept(value(entry))
+            }
             // The answer does not fit the operation. Checkers refuse this result for a put, a get and a swap.
-            _ => Found::Delete(true),
+            _ => ClientResult::Delete(true),
         }
     }
 }

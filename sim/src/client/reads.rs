@@ -8,7 +8,7 @@ use super::witnesses::{Witnesses, Word};
 use super::{Core, Habit, Reader, outcomes};
 use crate::check::Fact;
 use crate::fabric::Fabric;
-use crate::history::{Action, Found, History, Operation};
+use crate::history::{ClientAction, ClientResult, History, Operation};
 use crate::random::Random;
 use conclave_client_core::client_core::{CallTime, Outgoing};
 use conclave_client_core::direct_reader;
@@ -43,7 +43,7 @@ struct Series {
 }
 
 /// A read in flight. It enters the history when it ends, unless its result is stale.
-pub(crate) struct Read {
+pub(crate) struct ClientRead {
     series: usize,
     consistency: Consistency,
     operation: Operation,
@@ -133,8 +133,8 @@ impl Reads {
                 let key = format!("k{}", self.random.below(self.habit.keys)).into_bytes();
                 let operations = Transaction::get(key.clone()).encode();
                 let operation =
-                    Operation { client, key, action: Action::Get, called, returned: None };
-                let read = Reader::Key(Read { series: index, consistency, operation });
+                    Operation { client, key, action: ClientAction::Get, called, returned: None };
+                let read = Reader::Key(ClientRead { series: index, consistency, operation });
                 let time = CallTime { called_ms: now_ms, deadline_ms };
                 core.read(Some(read), operations, consistency, time, now_ms);
             }
@@ -142,7 +142,7 @@ impl Reads {
     }
 
     /// Takes a read back that has to be ordered.
-    pub(super) fn hand_back(&mut self, read: Read) -> Operation {
+    pub(super) fn hand_back(&mut self, read: ClientRead) -> Operation {
         self.series[read.series].in_flight -= 1;
         read.operation
     }
@@ -152,7 +152,7 @@ impl Reads {
         &mut self,
         (fabric, history): (&mut Fabric, &mut History),
         (witnesses, voters): (&Witnesses, &MemberKeys),
-        Read { series, consistency, operation }: Read,
+        ClientRead { series, consistency, operation }: ClientRead,
         Agreed { state, ceiling }: Agreed,
     ) {
         let (client, now, State { height, timestamp, answer }) = (self.client, fabric.now, state);
@@ -160,7 +160,7 @@ impl Reads {
         fabric.trace.line(now, format_args!("c{client} read at {height}, {consistency:?}"));
         let result = Word::digest(answer.clone());
         let found = outcomes::found(&Outcome::Executed(answer));
-        let found = found.map_or(Found::Forgotten, |found| found.of(0, &operation));
+        let found = found.map_or(ClientResult::Forgotten, |found| found.of(0, &operation));
         if consistency == Consistency::Stale {
             let (key, found) = (operation.key.as_slice(), &found);
             fabric.saw(&Fact::StaleRead { client, key, found, height, timestamp });

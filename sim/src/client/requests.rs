@@ -6,9 +6,9 @@
 use super::{Client, coordination, outcomes};
 use crate::check::{Fact, Intent};
 use crate::fabric::Fabric;
-use crate::history::{Action, Found, History, Operation};
+use crate::history::{ClientAction, ClientResult, History, Operation};
 use crate::random::Random;
-use conclave_client_core::client_core::{CallTime, Failure, Order, Proven};
+use conclave_client_core::client_core::{CallTime, Failure, Proven, RequestToOrder};
 use conclave_client_core::client_session::ClientSession;
 use conclave_protocol::kv::Transaction;
 use conclave_protocol::outcome::Refusal;
@@ -25,7 +25,7 @@ pub(super) struct PendingRequest {
     pub called: u64,
     pub is_large: bool,
     /// The order of the coordination that it carries out.
-    pub order: Option<coordination::Order>,
+    pub order: Option<coordination::CoordinationRequest>,
 }
 
 impl Client {
@@ -59,7 +59,7 @@ impl Client {
         self.lives_for -= 1;
         let (low, high) = self.habit.pause;
         self.next_at = self.next_at.max(now) + self.random.between(low, high);
-        let order = Order { operations, writes: true, is_renewal: false };
+        let order = RequestToOrder { operations, writes: true, is_renewal: false };
         self.order(fabric, history, order, records, None);
     }
 
@@ -70,7 +70,7 @@ impl Client {
         history: &mut History,
         operations: Vec<u8>,
     ) {
-        let order = Order { operations, writes: true, is_renewal: false };
+        let order = RequestToOrder { operations, writes: true, is_renewal: false };
         self.order(fabric, history, order, Vec::new(), None);
         self.go_on(fabric, history);
     }
@@ -84,7 +84,7 @@ impl Client {
     ) {
         fabric.trace.line(fabric.now, format_args!("c{} orders a read", self.index));
         let operations = Transaction::get(read.key.clone()).encode();
-        let order = Order { operations, writes: false, is_renewal: false };
+        let order = RequestToOrder { operations, writes: false, is_renewal: false };
         self.order(fabric, history, order, vec![read], None);
     }
 
@@ -92,9 +92,9 @@ impl Client {
         &mut self,
         fabric: &mut Fabric,
         history: &mut History,
-        order: Order,
+        order: RequestToOrder,
         records: Vec<Operation>,
-        coordinated: Option<coordination::Order>,
+        coordinated: Option<coordination::CoordinationRequest>,
     ) {
         let (called, called_ms, first) = (fabric.now, fabric.now_ms(), history.operations.len());
         history.operations.extend(records);
@@ -132,9 +132,9 @@ impl Client {
         match self.random.below(10) {
             0..=3 => {
                 let put = Transaction::put(first.clone(), value.clone());
-                (put, vec![record(first, Action::Put(value))])
+                (put, vec![record(first, ClientAction::Put(value))])
             }
-            4..=6 => (Transaction::get(first.clone()), vec![record(first, Action::Get)]),
+            4..=6 => (Transaction::get(first.clone()), vec![record(first, ClientAction::Get)]),
             7 => {
                 let expected = self.random.chance(500).then(|| {
                     let client = self.random.below(4);
@@ -142,16 +142,16 @@ impl Client {
                 });
                 let (old, new) = (expected.clone(), value.clone());
                 let swap = Transaction::compare_and_swap(first.clone(), old, new);
-                (swap, vec![record(first, Action::Swap { expected, new: value })])
+                (swap, vec![record(first, ClientAction::Swap { expected, new: value })])
             }
-            8 => (Transaction::delete(first.clone()), vec![record(first, Action::Delete)]),
+            8 => (Transaction::delete(first.clone()), vec![record(first, ClientAction::Delete)]),
             _ => {
                 let mut second = key(&mut self.random);
                 if second == first {
                     second.push(b'x');
                 }
                 let pairs = [(first.clone(), value.clone()), (second.clone(), value.clone())];
-                let puts = [first, second].map(|key| record(key, Action::Put(value.clone())));
+                let puts = [first, second].map(|key| record(key, ClientAction::Put(value.clone())));
                 (Transaction::put_all(pairs), puts.to_vec())
             }
         }
@@ -182,7 +182,8 @@ impl Client {
         let found = outcomes::found(&completion.outcome);
         for (place, record) in records.into_iter().enumerate() {
             let operation = &mut history.operations[record];
-            let found = found.as_ref().map_or(Found::Forgotten, |found| found.of(place, operation));
+            let found =
+                found.as_ref().map_or(ClientResult::Forgotten, |found| found.of(place, operation));
             operation.returned = Some((now, found));
         }
     }
@@ -212,7 +213,7 @@ impl Client {
             _ => {
                 fabric.saw(&Fact::NotSent { intent: asked.intent });
                 for record in asked.records {
-                    history.operations[record].returned = Some((now, Found::Refused));
+                    history.operations[record].returned = Some((now, ClientResult::Refused));
                 }
             }
         }

@@ -13,11 +13,11 @@ use conclave_protocol::epoch_chain::MemberKeys;
 use conclave_protocol::frames::client_wire::NodeFrame;
 use conclave_protocol::frames::page_wire::{PageReply, PageResult};
 use conclave_protocol::frames::read_batch::{ReadResult, Results};
-use conclave_protocol::frames::read_wire::Answer;
+use conclave_protocol::frames::read_wire::ReadAnswer;
 use conclave_protocol::kv::call::Revision;
 use conclave_protocol::membership::Member;
 use conclave_protocol::message::BlockHeader;
-use conclave_protocol::outcome::Found;
+use conclave_protocol::outcome::ReadOutcome;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
 
@@ -161,8 +161,8 @@ impl Witnesses {
 }
 
 /// A linearizable read counts only from a state with the voters that the client knows.
-fn words_of(Answer { token, found }: &Answer, voters: &MemberKeys) -> Option<Vec<Word>> {
-    let Found::State(state) = found else { return None };
+fn words_of(ReadAnswer { token, found }: &ReadAnswer, voters: &MemberKeys) -> Option<Vec<Word>> {
+    let ReadOutcome::State(state) = found else { return None };
     if direct_reader::TOKENS.contains(token) {
         Some(vec![Word::StaleRead(Word::digest(state.answer.clone()))])
     } else if page_reader::TOKENS.contains(token) {

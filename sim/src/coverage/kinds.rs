@@ -16,8 +16,8 @@ use conclave_protocol::frames::{browse_wire, feed_wire, page_wire, read_wire};
 use conclave_protocol::governance::{self, extended};
 use conclave_protocol::kv;
 use conclave_protocol::kv::call::{self, Call, LeaseCall, Op};
-use conclave_protocol::message::{Change, RequestBody, SignedRequest};
-use conclave_protocol::outcome::{Found, Outcome, Refusal};
+use conclave_protocol::message::{BatchChange, RequestBody, SignedRequest};
+use conclave_protocol::outcome::{Outcome, ReadOutcome, Refusal};
 use conclave_protocol::state_proof::RowName;
 use conclave_protocol::{applications, tagged};
 use serde::Serialize;
@@ -44,18 +44,18 @@ pub fn all() -> BTreeSet<Kind> {
     let enums = [
         of::<pbft::message::Message>,
         of::<tendermint::message::Message>,
-        of::<byzantine::message::Shared>,
+        of::<byzantine::message::SharedMessage>,
         of::<raft::message::Message>,
         of::<Succession>,
         of::<TransferMessage>,
-        of::<Change>,
+        of::<BatchChange>,
         of::<ClientFrame>,
         of::<ToClient>,
         of::<NodeFrame>,
         of::<read_wire::Consistency>,
-        of::<Found>,
+        of::<ReadOutcome>,
         of::<page_wire::PageResult>,
-        of::<feed_wire::Demand>,
+        of::<feed_wire::FeedDemand>,
         of::<browse_wire::Query>,
         of::<RowName>,
     ];

@@ -10,7 +10,7 @@ use conclave_engines::raft;
 use conclave_engines::raft::family::message::Succession;
 use conclave_protocol::frames::read_wire::Consistency;
 use conclave_protocol::kind;
-use conclave_protocol::message::Change;
+use conclave_protocol::message::BatchChange;
 use conclave_protocol::outcome::Outcome;
 
 /// Counts the marks that this fact shows; `interval` is the number of blocks between checkpoints.
@@ -89,7 +89,7 @@ fn sent_by_raft(message: &raft::message::Message) {
 
 fn sent(message: &Message) {
     match message {
-        Message::PrePrepare(it) if matches!(it.batch.change, Some(Change::Rejoin(_))) => {
+        Message::PrePrepare(it) if matches!(it.batch.change, Some(BatchChange::Rejoin(_))) => {
             reached!("a Rejoin is proposed")
         }
         Message::PrePrepare(it) if it.batch.requests.is_empty() => {

@@ -2,7 +2,7 @@
 
 use super::End;
 use crate::engine::translation;
-use conclave_engines::byzantine::message::Shared;
+use conclave_engines::byzantine::message::SharedMessage;
 use conclave_engines::tendermint::message::Message;
 use conclave_protocol::statements::certificate::Statement;
 
@@ -56,7 +56,7 @@ fn subject(frame: &[u8]) -> Option<(Lost, Statement)> {
         Message::Precommit(precommit) => (Lost::Precommit, precommit.vote.statement),
         Message::Polka(polka) => (Lost::Polka, polka.statement),
         Message::Certificate(certificate) => (Lost::Certificate, certificate.statement),
-        Message::Shared(Shared::Decided(it)) => (Lost::Decided, it.certificate.statement),
+        Message::Shared(SharedMessage::Decided(it)) => (Lost::Decided, it.certificate.statement),
         _ => return None,
     })
 }

@@ -11,7 +11,7 @@ use crate::fault::Fault;
 use crate::node::{Fate, Speed};
 use crate::plan::{Attackers, Options, Plan};
 use crate::story::HasStories;
-use crate::world::{Outcome, World};
+use crate::world::{RunOutcome, World};
 use conclave_crypto::simulation;
 use conclave_engines::pbft::Pbft;
 use conclave_engines::raft::family::Family;
@@ -236,7 +236,7 @@ pub fn every(
 
 /// One run of a scene.
 struct Ran {
-    outcome: Outcome,
+    outcome: RunOutcome,
     /// Whether it reached its boundary.
     power_went: bool,
     /// The replica that leads at its end.

@@ -45,7 +45,7 @@ pub struct Hunt {
 }
 
 impl Hunt {
-    fn has_enough(&self, found: &Found) -> bool {
+    fn has_enough(&self, found: &HuntResult) -> bool {
         found.findings.len() >= if self.stop_at_first { 1 } else { FINDINGS_MAX }
     }
 }
@@ -61,7 +61,7 @@ pub struct Finding {
 
 /// The result of a hunt.
 #[derive(Clone, Debug, Default)]
-pub struct Found {
+pub struct HuntResult {
     /// Seeds that were run.
     pub seeds: u64,
     /// Seeds that were run twice.
@@ -80,7 +80,7 @@ pub struct Found {
     pub elapsed: Duration,
 }
 
-impl Found {
+impl HuntResult {
     /// Seeds in a second of real time.
     #[must_use]
     pub fn seeds_per_second(&self) -> f64 {
@@ -89,9 +89,9 @@ impl Found {
 }
 
 /// Runs a hunt. `progress` is called after every seed.
-pub fn hunt(hunt: &Hunt, progress: &(dyn Fn(&Found) + Sync)) -> Found {
+pub fn hunt(hunt: &Hunt, progress: &(dyn Fn(&HuntResult) + Sync)) -> HuntResult {
     let next = AtomicU64::new(hunt.from);
-    let found = Mutex::new(Found::default());
+    let found = Mutex::new(HuntResult::default());
     let began = Instant::now();
     std::thread::scope(|scope| {
         for _ in 0..hunt.jobs.max(1) {
@@ -107,9 +107,9 @@ pub fn hunt(hunt: &Hunt, progress: &(dyn Fn(&Found) + Sync)) -> Found {
 fn work(
     hunt: &Hunt,
     next: &AtomicU64,
-    found: &Mutex<Found>,
+    found: &Mutex<HuntResult>,
     began: Instant,
-    progress: &(dyn Fn(&Found) + Sync),
+    progress: &(dyn Fn(&HuntResult) + Sync),
 ) {
     loop {
         let over = |seed: u64| match hunt.until {

@@ -6,7 +6,7 @@
 
 use super::stored_seeds::StoredSeeds;
 use crate::check::Violation;
-use crate::mistakes::{Mistake, Shape};
+use crate::mistakes::{Mistake, RunShape};
 use crate::run;
 use parking_lot::Mutex;
 use std::str::FromStr;
@@ -18,7 +18,7 @@ pub struct Catch {
     /// The seed.
     pub seed: u64,
     /// The kind of run.
-    pub shape: Shape,
+    pub shape: RunShape,
     /// The violation.
     pub violation: Violation,
 }
@@ -51,13 +51,13 @@ impl Searched {
 /// One of several parts of the mistakes, written `3/8`. Neighbours in the list test the same feature, so a part takes
 /// every n-th mistake and has some of each feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Part {
+pub struct MutantShard {
     /// From 1 to `count`.
     number: usize,
     count: usize,
 }
 
-impl Part {
+impl MutantShard {
     /// All mistakes.
     pub const WHOLE: Self = Self { number: 1, count: 1 };
 
@@ -67,7 +67,7 @@ impl Part {
     }
 }
 
-impl FromStr for Part {
+impl FromStr for MutantShard {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn the_parts_together_have_every_mistake_once() {
-        let parts = (1..=8).map(|number| format!("{number}/8").parse::<Part>().unwrap());
+        let parts = (1..=8).map(|number| format!("{number}/8").parse::<MutantShard>().unwrap());
         let mut names: Vec<&str> =
             parts.flat_map(|part| part.of(mistakes::all())).map(|it| it.name).collect();
         let mut all: Vec<&str> = mistakes::all().map(|it| it.name).collect();
@@ -178,7 +178,7 @@ mod tests {
         all.sort_unstable();
         assert_eq!(names, all);
         for text in ["0/8", "9/8", "0/0", "3", "a/b", ""] {
-            assert!(text.parse::<Part>().is_err(), "{text}");
+            assert!(text.parse::<MutantShard>().is_err(), "{text}");
         }
     }
 

@@ -1,21 +1,22 @@
 //! The mistakes in the execution and deployment of applications.
 
-use super::{FAULTS, Mistake, Shape, mistake};
+use super::{FAULTS, Mistake, RunShape, mistake};
 use crate::application::{RESULTS, ROWS};
 use crate::plan::Switch;
 
 /// Faults, and an application that tries every rule.
-pub(super) const PROBED: Shape = Shape { application: Some("probe"), replicas: Some(4), ..FAULTS };
+pub(super) const PROBED: RunShape =
+    RunShape { application: Some("probe"), replicas: Some(4), ..FAULTS };
 
 /// The same application, and nothing fails.
-const CALM: &[Shape] = &[Shape { calm: true, ..PROBED }];
+const CALM: &[RunShape] = &[RunShape { calm: true, ..PROBED }];
 
 pub(super) const ALL: &[Mistake] = &[
     mistake(
         "application-before-switch",
         "a call gets an application's result before the switch of versions",
         &[RESULTS],
-        &[Shape { changes: Switch::Always, calm: true, ..PROBED }],
+        &[RunShape { changes: Switch::Always, calm: true, ..PROBED }],
     ),
     mistake(
         "transaction-writes-application-rows",
@@ -75,7 +76,7 @@ pub(super) const ALL: &[Mistake] = &[
         "refused-call-keeps-writes",
         "a transfer that debits and is then refused leaves the debit",
         &[RESULTS],
-        &[Shape { application: Some("bank"), calm: true, ..PROBED }],
+        &[RunShape { application: Some("bank"), calm: true, ..PROBED }],
     ),
     mistake("panicked-call-keeps-writes", "the writes before a panic stay", &[RESULTS], CALM),
     mistake(

@@ -2,24 +2,24 @@
 
 use super::applications::PROBED;
 use super::members::QUIET;
-use super::{Mistake, Shape, mistake};
+use super::{Mistake, RunShape, mistake};
 use crate::application::{RESULTS, ROWS};
 use crate::check::seals;
 use crate::plan::Length;
 
 pub(super) const GOVERNANCE: &[&str] = &["governance"];
 
-const SEALED: &[Shape] = &[Shape { wish: Some("seal"), ..QUIET }];
-const ABANDONED: &[Shape] = &[Shape { wish: Some("abandon-seal"), ..QUIET }];
-pub(super) const MODULE: &[Shape] =
-    &[Shape { application: Some("module"), calm: true, length: Length::Short, ..PROBED }];
+const SEALED: &[RunShape] = &[RunShape { wish: Some("seal"), ..QUIET }];
+const ABANDONED: &[RunShape] = &[RunShape { wish: Some("abandon-seal"), ..QUIET }];
+pub(super) const MODULE: &[RunShape] =
+    &[RunShape { application: Some("module"), calm: true, length: Length::Short, ..PROBED }];
 
 pub(super) const ALL: &[Mistake] = &[
     mistake(
         "version-5-before-switch",
         "a cluster of version 4 executes the operations of version 5",
         GOVERNANCE,
-        &[Shape { wish: Some("upkeep"), calm: false, ..QUIET }],
+        &[RunShape { wish: Some("upkeep"), calm: false, ..QUIET }],
     ),
     mistake(
         "published-key-replaces-none",
@@ -73,7 +73,7 @@ pub(super) const ALL: &[Mistake] = &[
         "second-reservation-closes-nothing",
         "a second reservation leaves the prefix of the events open",
         &[ROWS],
-        &[Shape { calm: true, ..PROBED }],
+        &[RunShape { calm: true, ..PROBED }],
     ),
     mistake(
         "limited-client-calls-all",

@@ -1,14 +1,14 @@
 //! The mistakes in bundles.
 
 use super::members::{QUIET, lying};
-use super::{Mistake, Shape, mistake};
+use super::{Mistake, RunShape, mistake};
 use crate::plan::Switch;
 
-const FORGED: &[Shape] = &[lying("bundle-forging-client"), lying("bundle-forger")];
+const FORGED: &[RunShape] = &[lying("bundle-forging-client"), lying("bundle-forger")];
 
 /// The cluster stays at version 1.
-const fn unswitched(attack: &'static str) -> Shape {
-    Shape { changes: Switch::Never, ..lying(attack) }
+const fn unswitched(attack: &'static str) -> RunShape {
+    RunShape { changes: Switch::Never, ..lying(attack) }
 }
 
 pub(super) const ALL: &[Mistake] = &[

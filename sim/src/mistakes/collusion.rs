@@ -1,16 +1,16 @@
 //! The mistakes in independent replicas, in the clients that demand their word, and in verdicts.
 
-use super::{Mistake, SEED, Shape, mistake};
+use super::{Mistake, RunShape, SEED, mistake};
 use crate::world::collusion::{CLIENTS, EVIDENCE, LEDGER};
 use conclave_protocol::protocols::EngineKind;
 
-const fn against(colluders: u16) -> [Shape; 2] {
-    let shape = Shape { colluders: Some(colluders), ..SEED };
-    [shape, Shape { protocol: EngineKind::Tendermint, ..shape }]
+const fn against(colluders: u16) -> [RunShape; 2] {
+    let shape = RunShape { colluders: Some(colluders), ..SEED };
+    [shape, RunShape { protocol: EngineKind::Tendermint, ..shape }]
 }
 
-const TWO: &[Shape] = &against(2);
-const THREE: &[Shape] = &against(3);
+const TWO: &[RunShape] = &against(2);
+const THREE: &[RunShape] = &against(3);
 
 pub(super) const ALL: &[Mistake] = &[
     mistake(

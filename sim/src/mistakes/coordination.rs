@@ -1,32 +1,32 @@
 //! The mistakes in revisions, pages, watches, leases and locks.
 
-use super::{FAULTS, Mistake, Shape, Who, mistake};
+use super::{FAULTS, Mistake, RunShape, Who, mistake};
 use crate::check::store::{COMPACTED, EVENTS, GOES_ON, LEASES_LAST, PAGES, RESULTS, TOKENS};
 use crate::client::witnesses;
 use crate::plan::Switch;
 use conclave_protocol::protocols::EngineKind;
 
 /// Four replicas whose clients coordinate during faults.
-const FAULTY: Shape = Shape { coordination: Switch::Always, replicas: Some(4), ..FAULTS };
+const FAULTY: RunShape = RunShape { coordination: Switch::Always, replicas: Some(4), ..FAULTS };
 
 /// Nobody lies and nothing fails.
-const CALM: Shape = Shape { calm: true, ..FAULTY };
+const CALM: RunShape = RunShape { calm: true, ..FAULTY };
 
 /// Three replicas of Raft during faults.
-const RAFT: Shape = Shape { protocol: EngineKind::Raft, replicas: Some(3), ..FAULTY };
+const RAFT: RunShape = RunShape { protocol: EngineKind::Raft, replicas: Some(3), ..FAULTY };
 
 /// The same while they prune their blocks, and so lose their changes.
-const PRUNING: Shape = Shape { pruning: Switch::Always, ..RAFT };
+const PRUNING: RunShape = RunShape { pruning: Switch::Always, ..RAFT };
 
 /// The same without faults. It is the cheapest kind of run.
-const CALM_RAFT: Shape = Shape { calm: true, ..RAFT };
+const CALM_RAFT: RunShape = RunShape { calm: true, ..RAFT };
 
 /// A voter is added.
-const ADDING: Shape = Shape { changes: Switch::Always, wish: Some("add"), ..CALM };
+const ADDING: RunShape = RunShape { changes: Switch::Always, wish: Some("add"), ..CALM };
 
 /// One of four replicas plays this attack, and nothing else goes wrong.
-const fn liar(attack: &'static str) -> Shape {
-    Shape { attack: Who::Named(attack), ..CALM }
+const fn liar(attack: &'static str) -> RunShape {
+    RunShape { attack: Who::Named(attack), ..CALM }
 }
 
 pub(super) const ALL: &[Mistake] = &[
@@ -46,7 +46,7 @@ pub(super) const ALL: &[Mistake] = &[
         "revisions-start-low",
         "the counter of revisions starts below the heights of existing rows",
         &[RESULTS, PAGES, EVENTS],
-        &[Shape { changes: Switch::Always, ..CALM_RAFT }],
+        &[RunShape { changes: Switch::Always, ..CALM_RAFT }],
     ),
     mistake(
         "compaction-beyond-prefix",
@@ -82,7 +82,7 @@ pub(super) const ALL: &[Mistake] = &[
         "barrier-too-low",
         "the barrier covers only f+1 of a quorum's tips",
         &[PAGES],
-        &[Shape { calm: false, ..liar("stale-barrier") }],
+        &[RunShape { calm: false, ..liar("stale-barrier") }],
     ),
     mistake(
         "barrier-unconfirmed",
@@ -166,13 +166,13 @@ pub(super) const ALL: &[Mistake] = &[
         "watch-waits-for-lost-history",
         "a watch waits for changes that too few correct replicas have",
         &[GOES_ON],
-        &[Shape { pruning: Switch::Always, ..liar("feed-refuser") }],
+        &[RunShape { pruning: Switch::Always, ..liar("feed-refuser") }],
     ),
     mistake(
         "watch-resumes-at-the-barrier",
         "a compacted watch is told to go on at a revision that the replicas lack too",
         &[COMPACTED],
-        &[Shape { calm: true, ..PRUNING }],
+        &[RunShape { calm: true, ..PRUNING }],
     ),
     mistake(
         "lease-prefix-unchecked",
@@ -208,7 +208,7 @@ pub(super) const ALL: &[Mistake] = &[
         "lease-votes-outlast-their-voters",
         "votes on a lease still count after the voters have changed",
         &[RESULTS],
-        &[Shape { attack: Who::Named("lease-thief"), ..ADDING }],
+        &[RunShape { attack: Who::Named("lease-thief"), ..ADDING }],
     ),
     mistake(
         "lease-votes-overtake-renewals",

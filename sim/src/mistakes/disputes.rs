@@ -1,9 +1,9 @@
 //! The mistakes in disputes and in the rebuilding of a ledger.
 
-use super::{Mistake, Shape, mistake, told, with};
+use super::{Mistake, RunShape, mistake, told, with};
 use crate::check::DISPUTES;
 
-const SPLIT: &[Shape] = &[told("split-ledgers")];
+const SPLIT: &[RunShape] = &[told("split-ledgers")];
 
 pub(super) const ALL: &[Mistake] = &[
     mistake(
@@ -16,7 +16,7 @@ pub(super) const ALL: &[Mistake] = &[
         "one-voter-disputes",
         "a single CHECKPOINT that differs silences a replica",
         &[DISPUTES],
-        &[Shape { calm: true, ..with("checkpoint-liar") }],
+        &[RunShape { calm: true, ..with("checkpoint-liar") }],
     ),
     mistake(
         "disputed-replica-attests",

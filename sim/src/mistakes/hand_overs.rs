@@ -1,7 +1,7 @@
 //! The mistakes in planned stops, transfers and the yielding of far leaders.
 
 use super::unequal::of;
-use super::{Mistake, Shape, mistake};
+use super::{Mistake, RunShape, mistake};
 use crate::check::keeping;
 use crate::plan::Unequal::{
     AbruptRestart, FarLeader, FeignedDistance, HastyRestart, LateNomination, NamedLeader,
@@ -33,25 +33,25 @@ pub(super) const ALL: &[Mistake] = &[
         "stopped-proposer-awaited",
         "the turn of a replica that has stopped costs a timeout",
         &[HANDS_OVER],
-        &[Shape { protocol: EngineKind::Tendermint, ..of(RollingRestart) }],
+        &[RunShape { protocol: EngineKind::Tendermint, ..of(RollingRestart) }],
     ),
     mistake(
         "return-announced-late",
         "a replica that has caught up proposes while others still skip its turns",
         &[HANDS_OVER],
-        &[Shape { protocol: EngineKind::Tendermint, ..of(RollingRestart) }],
+        &[RunShape { protocol: EngineKind::Tendermint, ..of(RollingRestart) }],
     ),
     mistake(
         "return-without-quorum",
         "a replica gets its turns back from the first peer that reaches it, while the others skip them",
         &[HANDS_OVER],
-        &[Shape { protocol: EngineKind::Tendermint, ..of(RollingRestart) }],
+        &[RunShape { protocol: EngineKind::Tendermint, ..of(RollingRestart) }],
     ),
     mistake(
         "returning-replica-waits-to-fetch",
         "a replica that has started waits before it fetches a few missing blocks",
         &[HANDS_OVER],
-        &[Shape { protocol: EngineKind::Tendermint, ..of(RollingRestart) }],
+        &[RunShape { protocol: EngineKind::Tendermint, ..of(RollingRestart) }],
     ),
     mistake(
         "missing-successor-awaited",
@@ -75,7 +75,7 @@ pub(super) const ALL: &[Mistake] = &[
         "client-stays-with-former-leader",
         "a client keeps writing to a leader that has handed over",
         &[LEADS_FROM_NEAR],
-        &[Shape { protocol: EngineKind::Raft, ..of(FarLeader) }],
+        &[RunShape { protocol: EngineKind::Raft, ..of(FarLeader) }],
     ),
     mistake(
         "named-leader-yields",

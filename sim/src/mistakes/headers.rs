@@ -1,7 +1,7 @@
 //! The mistakes in judging headers.
 
 use super::members::QUIET;
-use super::{Mistake, Shape, mistake};
+use super::{Mistake, RunShape, mistake};
 use crate::plan::StoryChoice;
 use crate::plan::Switch;
 use crate::world::browsing;
@@ -9,7 +9,7 @@ use crate::world::browsing;
 const PROVEN: &[&str] = &[browsing::NAME];
 
 /// A key leaves the cluster, and nothing fails.
-const ROTATION: &[Shape] = &[Shape { wish: Some("rotate"), ..QUIET }];
+const ROTATION: &[RunShape] = &[RunShape { wish: Some("rotate"), ..QUIET }];
 
 pub(super) const ALL: &[Mistake] = &[
     mistake(
@@ -53,7 +53,7 @@ pub(super) const ALL: &[Mistake] = &[
         "attests-below-a-gap",
         "a replica attests its own blocks below a transferred state before they are linked to it",
         &["agreement"],
-        &[Shape {
+        &[RunShape {
             story: StoryChoice::Story("damage-below-a-gap"),
             wish: Some("limit"),
             pruning: Switch::Always,

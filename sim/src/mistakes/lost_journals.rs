@@ -1,16 +1,16 @@
 //! The mistakes in echoing the survivors, or adopting their log, after too many lost journals.
 
-use super::{FAULTS, Mistake, Shape, mistake};
+use super::{FAULTS, Mistake, RunShape, mistake};
 use crate::check::echoes;
 use crate::plan::Length;
 use crate::world::adoption::KEPT;
 use crate::world::lost_journals::{OLD_DISKS, REJOIN};
 use conclave_protocol::protocols::EngineKind;
 
-const PBFT: Shape = Shape { lost_journals: true, length: Length::Short, ..FAULTS };
-const TENDERMINT: Shape = Shape { protocol: EngineKind::Tendermint, ..PBFT };
-const RAFT: Shape = Shape { protocol: EngineKind::Raft, ..PBFT };
-const BOTH: &[Shape] = &[PBFT, TENDERMINT];
+const PBFT: RunShape = RunShape { lost_journals: true, length: Length::Short, ..FAULTS };
+const TENDERMINT: RunShape = RunShape { protocol: EngineKind::Tendermint, ..PBFT };
+const RAFT: RunShape = RunShape { protocol: EngineKind::Raft, ..PBFT };
+const BOTH: &[RunShape] = &[PBFT, TENDERMINT];
 
 const ECHOES: &[&str] = &[echoes::NAME];
 
@@ -76,6 +76,6 @@ pub(super) const ALL: &[Mistake] = &[
         "raft-shorter-log-adopted",
         "any log of the newest term is adopted",
         &[KEPT],
-        &[Shape { replicas: Some(5), ..RAFT }],
+        &[RunShape { replicas: Some(5), ..RAFT }],
     ),
 ];

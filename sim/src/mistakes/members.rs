@@ -1,25 +1,25 @@
 //! The mistakes in versions, governance and changes of members.
 
-use super::{FAULTS, Mistake, Shape, Who, mistake};
+use super::{FAULTS, Mistake, RunShape, Who, mistake};
 use crate::plan::Switch;
 use conclave_protocol::protocols::EngineKind;
 
 /// The members change during faults, and nobody lies.
-const FAULTY: Shape = Shape { changes: Switch::Always, ..FAULTS };
+const FAULTY: RunShape = RunShape { changes: Switch::Always, ..FAULTS };
 
 /// The members of a small cluster change, and nothing fails.
-pub(super) const QUIET: Shape = Shape { calm: true, replicas: Some(4), ..FAULTY };
+pub(super) const QUIET: RunShape = RunShape { calm: true, replicas: Some(4), ..FAULTY };
 
-const CALM: &[Shape] = &[QUIET];
+const CALM: &[RunShape] = &[QUIET];
 
-const FORGED: &[Shape] = &[lying("change-forger")];
+const FORGED: &[RunShape] = &[lying("change-forger")];
 
-const fn wanting(wish: &'static str) -> Shape {
-    Shape { wish: Some(wish), ..QUIET }
+const fn wanting(wish: &'static str) -> RunShape {
+    RunShape { wish: Some(wish), ..QUIET }
 }
 
-pub(super) const fn lying(attack: &'static str) -> Shape {
-    Shape { attack: Who::Named(attack), ..QUIET }
+pub(super) const fn lying(attack: &'static str) -> RunShape {
+    RunShape { attack: Who::Named(attack), ..QUIET }
 }
 
 pub(super) const ALL: &[Mistake] = &[
@@ -159,7 +159,7 @@ pub(super) const ALL: &[Mistake] = &[
         "heir-waits-for-an-ended-epoch",
         "a process that inherits a session waits for ever for replies that it can accept",
         &["liveness"],
-        &[Shape { protocol: EngineKind::Raft, replicas: Some(3), ..QUIET }],
+        &[RunShape { protocol: EngineKind::Raft, replicas: Some(3), ..QUIET }],
     ),
     mistake(
         "heir-raises-the-fence",
@@ -207,7 +207,7 @@ pub(super) const ALL: &[Mistake] = &[
         "majorities-swap-in-one-step",
         "with Raft, one change adds a voter and removes another",
         &["governance", "changes take effect"],
-        &[Shape { protocol: EngineKind::Raft, ..wanting("replace") }],
+        &[RunShape { protocol: EngineKind::Raft, ..wanting("replace") }],
     ),
     mistake(
         "limits-bind-governance",
@@ -258,13 +258,16 @@ pub(super) const ALL: &[Mistake] = &[
         "notice-only-to-the-primary",
         "only the primary hears that a learner is ready",
         &["changes take effect"],
-        &[Shape { wish: Some("add"), ..lying("notice-censor") }],
+        &[RunShape { wish: Some("add"), ..lying("notice-censor") }],
     ),
     mistake(
         "forward-refused-whole",
         "one unknown key makes a replica refuse a whole FORWARD",
         &["forwarded requests arrive"],
-        &[Shape { calm: false, ..wanting("add") }, Shape { calm: false, ..wanting("clients") }],
+        &[
+            RunShape { calm: false, ..wanting("add") },
+            RunShape { calm: false, ..wanting("clients") },
+        ],
     ),
     mistake(
         "learner-ready-far-behind",
@@ -276,13 +279,13 @@ pub(super) const ALL: &[Mistake] = &[
         "learner-ready-without-journal",
         "a learner is ready although it has lost its journal",
         &["learners and leavers wait for a quorum"],
-        &[Shape { calm: false, ..wanting("observer") }],
+        &[RunShape { calm: false, ..wanting("observer") }],
     ),
     mistake(
         "leaver-exits-at-once",
         "a removed replica goes before the next voters have entered their epoch",
         &["learners and leavers wait for a quorum"],
-        &[Shape { calm: false, ..wanting("replace") }],
+        &[RunShape { calm: false, ..wanting("replace") }],
     ),
     mistake(
         "rotated-key-signs-on",
@@ -294,7 +297,7 @@ pub(super) const ALL: &[Mistake] = &[
         "suspects-of-learners-counted",
         "the SUSPECTs of replicas without a vote count",
         &["a healthy cluster keeps its primary", "leaving a view takes a quorum"],
-        &[Shape { wish: Some("two-observers"), ..lying("outsider") }],
+        &[RunShape { wish: Some("two-observers"), ..lying("outsider") }],
     ),
     mistake(
         "epoch-end-only-from-voters",
@@ -312,7 +315,7 @@ pub(super) const ALL: &[Mistake] = &[
         "state-before-its-epochs",
         "a state is fetched before the ends of the epochs below it",
         &["catching up"],
-        &[Shape { protocol: EngineKind::Raft, ..FAULTY }],
+        &[RunShape { protocol: EngineKind::Raft, ..FAULTY }],
     ),
     mistake(
         "client-ignores-announcements",

@@ -37,7 +37,7 @@ use conclave_protocol::protocols::{EngineKind, Relative};
 
 /// The kind of run that may show a mistake. The seed decides everything that is not fixed here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Shape {
+pub struct RunShape {
     /// The protocol by which the replicas agree.
     pub protocol: EngineKind,
     /// The relative of Raft that they run, if that is their protocol.
@@ -76,7 +76,7 @@ pub struct Shape {
     pub requests: bool,
 }
 
-/// The attackers in a [`Shape`].
+/// The attackers in a [`RunShape`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Who {
     /// The seed decides.
@@ -87,7 +87,7 @@ pub enum Who {
     Named(&'static str),
 }
 
-impl Shape {
+impl RunShape {
     /// The options of a run of this shape.
     #[must_use]
     pub fn options(&self, mistake: Option<&'static str>) -> Options {
@@ -135,11 +135,11 @@ pub struct Mistake {
     pub seen_by: &'static [&'static str],
     /// The kinds of runs that are searched, in turn. A mistake that only one attack can use is searched for with that
     /// attack.
-    pub shapes: &'static [Shape],
+    pub shapes: &'static [RunShape],
 }
 
 /// The seed decides everything.
-const SEED: Shape = Shape {
+const SEED: RunShape = RunShape {
     protocol: EngineKind::Pbft,
     relative: None,
     attack: Who::Random,
@@ -161,38 +161,42 @@ const SEED: Shape = Shape {
 };
 
 /// Faults, and nobody lies.
-const FAULTS: Shape = Shape { attack: Who::None, ..SEED };
+const FAULTS: RunShape = RunShape { attack: Who::None, ..SEED };
 
 /// Faults and attackers as the seed says, and faults alone.
-const ANY: &[Shape] = &[SEED, FAULTS];
+const ANY: &[RunShape] = &[SEED, FAULTS];
 
 /// This story and no other faults, and nobody lies.
-const fn told(story: &'static str) -> Shape {
-    Shape { story: StoryChoice::Story(story), calm: true, replicas: Some(4), ..FAULTS }
+const fn told(story: &'static str) -> RunShape {
+    RunShape { story: StoryChoice::Story(story), calm: true, replicas: Some(4), ..FAULTS }
 }
 
 /// Nobody lies and nothing fails; a client may send old requests again.
-const PEACE: &[Shape] =
-    &[Shape { calm: true, ..FAULTS }, Shape { calm: true, ..with("backup-replayer") }];
+const PEACE: &[RunShape] =
+    &[RunShape { calm: true, ..FAULTS }, RunShape { calm: true, ..with("backup-replayer") }];
 
 /// The primary proposes changes without end, and nothing else goes wrong.
-const LED: Shape =
-    Shape { story: StoryChoice::Story("liar-leads"), calm: true, ..with("change-pipeliner") };
+const LED: RunShape =
+    RunShape { story: StoryChoice::Story("liar-leads"), calm: true, ..with("change-pipeliner") };
 
-const fn with(attack: &'static str) -> Shape {
-    Shape { attack: Who::Named(attack), ..SEED }
+const fn with(attack: &'static str) -> RunShape {
+    RunShape { attack: Who::Named(attack), ..SEED }
 }
 
 /// Raft, whose elections are disturbed.
-const ELECTIONS: Shape =
-    Shape { protocol: EngineKind::Raft, story: StoryChoice::Story("elections"), ..FAULTS };
+const ELECTIONS: RunShape =
+    RunShape { protocol: EngineKind::Raft, story: StoryChoice::Story("elections"), ..FAULTS };
 
 /// Raft as Figure 8 of the paper draws it.
-const FIGURE_8: &[Shape] =
-    &[Shape { story: StoryChoice::Story("figure-8"), calm: true, replicas: Some(5), ..ELECTIONS }];
+const FIGURE_8: &[RunShape] = &[RunShape {
+    story: StoryChoice::Story("figure-8"),
+    calm: true,
+    replicas: Some(5),
+    ..ELECTIONS
+}];
 
 /// Raft, whose leader gets replies from an earlier term in which it led.
-const OLD_REPLIES: &[Shape] = &[Shape {
+const OLD_REPLIES: &[RunShape] = &[RunShape {
     story: StoryChoice::Story("old-replies"),
     calm: true,
     replicas: Some(5),
@@ -200,14 +204,14 @@ const OLD_REPLIES: &[Shape] = &[Shape {
 }];
 
 /// Raft with faults of all kinds, and with faults of elections only.
-const RAFT: &[Shape] = &[
+const RAFT: &[RunShape] = &[
     ELECTIONS,
-    Shape { calm: true, replicas: Some(3), ..ELECTIONS },
-    Shape { calm: true, replicas: Some(5), ..ELECTIONS },
+    RunShape { calm: true, replicas: Some(3), ..ELECTIONS },
+    RunShape { calm: true, replicas: Some(5), ..ELECTIONS },
 ];
 
 /// One of seven replicas serves false state, and another one loses its disks. Two may be faulty.
-const POISON: &[Shape] = &[Shape {
+const POISON: &[RunShape] = &[RunShape {
     story: StoryChoice::Story("claimed-state"),
     replicas: Some(7),
     ..with("transfer-poisoner")
@@ -217,7 +221,7 @@ const fn mistake(
     name: &'static str,
     wrong: &'static str,
     seen_by: &'static [&'static str],
-    shapes: &'static [Shape],
+    shapes: &'static [RunShape],
 ) -> Mistake {
     Mistake { name, wrong, seen_by, shapes }
 }
@@ -263,7 +267,7 @@ const ALL: &[Mistake] = &[
         "early-votes-unbounded",
         "a replica keeps any number of votes of later views",
         &["caps"],
-        &[Shape { replicas: Some(4), ..with("view-spammer") }],
+        &[RunShape { replicas: Some(4), ..with("view-spammer") }],
     ),
     mistake(
         "slow-batch-refused",
@@ -281,7 +285,7 @@ const ALL: &[Mistake] = &[
         "restore-beside-older-journal",
         "a snapshot of a later epoch is restored, and the replica discards its intact journal",
         &["recovery"],
-        &[Shape { replicas: Some(7), ..told("newer-snapshot") }],
+        &[RunShape { replicas: Some(7), ..told("newer-snapshot") }],
     ),
     mistake(
         "prepare-quorum-too-small",
@@ -420,7 +424,7 @@ const ALL: &[Mistake] = &[
         "request-clock-stands",
         "no request timer runs while anything decided is not executed, a change that is awaited among it",
         &["liveness"],
-        &[Shape { replicas: Some(4), ..LED }],
+        &[RunShape { replicas: Some(4), ..LED }],
     ),
     mistake(
         "laggards-not-helped",
@@ -649,7 +653,7 @@ const ALL: &[Mistake] = &[
         "unknown-write-repeated",
         "a client sends a write again whose session was closed before its result came",
         &[callers::NAME],
-        &[Shape { length: Length::Short, ..told("closed-session") }],
+        &[RunShape { length: Length::Short, ..told("closed-session") }],
     ),
     mistake(
         "client-believes-f",

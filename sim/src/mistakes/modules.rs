@@ -1,15 +1,15 @@
 //! The mistakes in applications that are modules.
 
 use super::applications::PROBED;
-use super::{Mistake, Shape, mistake};
+use super::{Mistake, RunShape, mistake};
 use crate::application::{RESULTS, ROWS, STREAMS};
 use crate::plan::{Length, Switch};
 
-const MODULE: Shape = Shape { application: Some("module"), calm: true, ..PROBED };
-const CALM: &[Shape] = &[MODULE];
+const MODULE: RunShape = RunShape { application: Some("module"), calm: true, ..PROBED };
+const CALM: &[RunShape] = &[MODULE];
 
 /// The cluster may have version 3 for a while.
-const SWITCHING: &[Shape] = &[Shape { changes: Switch::Always, calm: false, ..MODULE }];
+const SWITCHING: &[RunShape] = &[RunShape { changes: Switch::Always, calm: false, ..MODULE }];
 
 pub(super) const ALL: &[Mistake] = &[
     mistake(
@@ -77,7 +77,7 @@ pub(super) const ALL: &[Mistake] = &[
         "debt-before-switch",
         "fuel becomes a debt before version 4",
         &[RESULTS],
-        &[Shape { changes: Switch::Always, length: Length::Short, ..MODULE }],
+        &[RunShape { changes: Switch::Always, length: Length::Short, ..MODULE }],
     ),
     mistake("debt-ends-with-its-block", "no debt of fuel is stored", &[RESULTS], CALM),
     mistake(

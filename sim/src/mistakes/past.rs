@@ -1,7 +1,7 @@
 //! The mistakes in reading the past.
 
 use super::members::QUIET;
-use super::{Mistake, Shape, mistake};
+use super::{Mistake, RunShape, mistake};
 use crate::plan::Switch;
 use crate::world::past;
 
@@ -24,6 +24,6 @@ pub(super) const ALL: &[Mistake] = &[
         "past-skips-missing-blocks",
         "a replica lists the changes of a period without the blocks that it has pruned",
         PAST,
-        &[Shape { pruning: Switch::Always, ..QUIET }],
+        &[RunShape { pruning: Switch::Always, ..QUIET }],
     ),
 ];

@@ -1,7 +1,7 @@
 //! The mistakes in proofs of rows and in anchors.
 
 use super::members::QUIET;
-use super::{Mistake, Shape, mistake};
+use super::{Mistake, RunShape, mistake};
 use crate::world::browsing;
 
 const PROVEN: &[&str] = &[browsing::NAME];
@@ -20,24 +20,24 @@ pub(super) const ALL: &[Mistake] = &[
         "vote-of-a-client",
         "a client's row names the organization behind an operation of governance",
         PROVEN,
-        &[Shape { wish: Some("clients"), ..QUIET }],
+        &[RunShape { wish: Some("clients"), ..QUIET }],
     ),
     mistake(
         "rows-of-earlier-members",
         "a checkpoint of former members may stand beside attestations",
         PROVEN,
-        &[Shape { wish: Some("rotate"), ..QUIET }],
+        &[RunShape { wish: Some("rotate"), ..QUIET }],
     ),
     mistake(
         "version-of-an-old-state",
         "a state before a call proves the application's version",
         PROVEN,
-        &[Shape { application: Some("probe"), ..QUIET }],
+        &[RunShape { application: Some("probe"), ..QUIET }],
     ),
     mistake(
         "invented-past-anchored",
         "an owner's headers need not lead to the lowest anchor",
         &["governance"],
-        &[Shape { wish: Some("invented-past"), ..QUIET }],
+        &[RunShape { wish: Some("invented-past"), ..QUIET }],
     ),
 ];

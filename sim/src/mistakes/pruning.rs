@@ -1,10 +1,10 @@
 //! The mistakes in pruning.
 
-use super::{FAULTS, Mistake, Shape, Who, mistake};
+use super::{FAULTS, Mistake, RunShape, Who, mistake};
 use crate::plan::Switch;
 
 /// Replicas prune during faults.
-const PRUNING: Shape = Shape { changes: Switch::Always, pruning: Switch::Always, ..FAULTS };
+const PRUNING: RunShape = RunShape { changes: Switch::Always, pruning: Switch::Always, ..FAULTS };
 
 const SERVES: &[&str] = &["a state takes the place of pruned blocks"];
 
@@ -55,6 +55,6 @@ pub(super) const ALL: &[Mistake] = &[
         "pruned-request-executed-again",
         "a request whose block is pruned counts as new",
         &["exactly once", "agreement"],
-        &[Shape { attack: Who::Named("backup-replayer"), ..PRUNING }, PRUNING],
+        &[RunShape { attack: Who::Named("backup-replayer"), ..PRUNING }, PRUNING],
     ),
 ];

@@ -1,12 +1,12 @@
 //! The mistakes in quorum reads and direct reads.
 
-use super::{ANY, FAULTS, Mistake, RAFT, Shape, mistake, told, with};
+use super::{ANY, FAULTS, Mistake, RAFT, RunShape, mistake, told, with};
 use crate::plan::Switch;
 
 const CHECK: &[&str] = &["quorum reads"];
 
 /// One of four replicas lies in reads, and nothing else goes wrong.
-const LIAR: &[Shape] = &[Shape { calm: true, replicas: Some(4), ..with("read-liar") }];
+const LIAR: &[RunShape] = &[RunShape { calm: true, replicas: Some(4), ..with("read-liar") }];
 
 pub(super) const ALL: &[Mistake] = &[
     mistake(
@@ -38,7 +38,7 @@ pub(super) const ALL: &[Mistake] = &[
         "read-of-other-voters-counted",
         "a client counts replies from states with other voters than it knows",
         CHECK,
-        &[Shape { changes: Switch::Always, wish: Some("add"), calm: true, ..FAULTS }],
+        &[RunShape { changes: Switch::Always, wish: Some("add"), calm: true, ..FAULTS }],
     ),
     mistake(
         "read-results-not-compared",

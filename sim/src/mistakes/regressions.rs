@@ -1,11 +1,11 @@
 //! Bugs that hunts have found in the product.
 
-use super::{Mistake, Shape, mistake, with};
+use super::{Mistake, RunShape, mistake, with};
 use crate::plan::{Length, Switch};
 use crate::world::slow_links::LIARS_RAISE_NOTHING;
 use conclave_protocol::protocols::EngineKind;
 
-const SPLICED: &[Shape] = &[Shape {
+const SPLICED: &[RunShape] = &[RunShape {
     protocol: EngineKind::Tendermint,
     calm: true,
     length: Length::Short,
@@ -17,7 +17,7 @@ pub(super) const ALL: &[Mistake] = &[
         "only-timers-raise-timeout",
         "a primary that gives up its own slow proposal does not count towards the learned timeout",
         &["liveness"],
-        &[Shape {
+        &[RunShape {
             calm: true,
             slow_links: Switch::Always,
             length: Length::Short,

@@ -1,23 +1,23 @@
 //! The mistakes in the leader changes of Paxos, VSR and ZAB.
 
-use super::{ELECTIONS, Mistake, Shape, mistake, told};
+use super::{ELECTIONS, Mistake, RunShape, mistake, told};
 use crate::plan::Switch;
 use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::protocols::Relative::{self, Paxos, Vsr, Zab};
 
 /// Faults of all kinds, and faults of elections only.
-const fn elections(relative: Relative) -> [Shape; 3] {
-    let shape = Shape { relative: Some(relative), ..ELECTIONS };
+const fn elections(relative: Relative) -> [RunShape; 3] {
+    let shape = RunShape { relative: Some(relative), ..ELECTIONS };
     [
         shape,
-        Shape { calm: true, replicas: Some(3), ..shape },
-        Shape { calm: true, replicas: Some(5), ..shape },
+        RunShape { calm: true, replicas: Some(3), ..shape },
+        RunShape { calm: true, replicas: Some(5), ..shape },
     ]
 }
 
 /// This story with so many voters, and no other faults.
-const fn among(voters: u16, relative: Relative, story: &'static str) -> Shape {
-    Shape {
+const fn among(voters: u16, relative: Relative, story: &'static str) -> RunShape {
+    RunShape {
         protocol: EngineKind::Raft,
         relative: Some(relative),
         replicas: Some(voters),

@@ -1,10 +1,10 @@
 //! The mistakes that need an unusual sender, form or time, which drawn requests have.
 
 use super::authority::GOVERNANCE;
-use super::{Mistake, SEED, Shape, mistake};
+use super::{Mistake, RunShape, SEED, mistake};
 use crate::check::{registry, store};
 
-const DRAWN: &[Shape] = &[Shape { requests: true, ..SEED }];
+const DRAWN: &[RunShape] = &[RunShape { requests: true, ..SEED }];
 
 pub(super) const ALL: &[Mistake] = &[
     mistake(

@@ -2,7 +2,7 @@
 
 use super::authority::GOVERNANCE;
 use super::members::QUIET;
-use super::{Mistake, Shape, Who, mistake};
+use super::{Mistake, RunShape, Who, mistake};
 use crate::check::seals::NAME;
 use crate::world::seals::{NOT_MISSED, VOTE_NOT_MISSED};
 use conclave_protocol::protocols::EngineKind;
@@ -10,20 +10,20 @@ use conclave_protocol::protocols::EngineKind;
 const RULES: &[&str] = &[NAME];
 const MISSED: &[&str] = &[NOT_MISSED];
 
-const SEAL: Shape = Shape { wish: Some("seal"), ..QUIET };
+const SEAL: RunShape = RunShape { wish: Some("seal"), ..QUIET };
 
-const CALM: &[Shape] = &[SEAL];
+const CALM: &[RunShape] = &[SEAL];
 
 /// Replicas lag and lose their power, with a liar among them or with Raft.
-const DISTURBED: &[Shape] = &[
-    Shape { calm: false, protocol: EngineKind::Raft, replicas: Some(3), ..SEAL },
-    Shape { calm: false, attack: Who::Random, ..SEAL },
+const DISTURBED: &[RunShape] = &[
+    RunShape { calm: false, protocol: EngineKind::Raft, replicas: Some(3), ..SEAL },
+    RunShape { calm: false, attack: Who::Random, ..SEAL },
 ];
 
 /// The same, with an application that the owners upgrade.
-const UPGRADING: &[Shape] = &[
-    Shape { application: Some("probe"), ..DISTURBED[0] },
-    Shape { application: Some("probe"), ..DISTURBED[1] },
+const UPGRADING: &[RunShape] = &[
+    RunShape { application: Some("probe"), ..DISTURBED[0] },
+    RunShape { application: Some("probe"), ..DISTURBED[1] },
 ];
 
 pub(super) const ALL: &[Mistake] = &[

@@ -1,6 +1,6 @@
 //! The mistakes that only slow links and large values show.
 
-use super::{FAULTS, Mistake, Shape, mistake, with};
+use super::{FAULTS, Mistake, RunShape, mistake, with};
 use crate::check::copies;
 use crate::client::wiretap::FEW_RESENDS;
 use crate::plan::Switch;
@@ -10,8 +10,8 @@ use conclave_protocol::protocols::EngineKind;
 const STUCK: &[&str] = &["liveness", "catching up", copies::NAME];
 
 /// The links are slow, and nothing else is wrong.
-const SLOW: &[Shape] = &[PBFT, Shape { protocol: EngineKind::Tendermint, ..PBFT }];
-const PBFT: Shape = Shape { slow_links: Switch::Always, calm: true, ..FAULTS };
+const SLOW: &[RunShape] = &[PBFT, RunShape { protocol: EngineKind::Tendermint, ..PBFT }];
+const PBFT: RunShape = RunShape { slow_links: Switch::Always, calm: true, ..FAULTS };
 
 pub(super) const ALL: &[Mistake] = &[
     mistake(
@@ -24,13 +24,13 @@ pub(super) const ALL: &[Mistake] = &[
         "one-leader-raises-timeout",
         "the learned timeout doubles whenever a leader fails",
         &[LIARS_RAISE_NOTHING],
-        &[Shape { calm: true, ..with("dripper") }],
+        &[RunShape { calm: true, ..with("dripper") }],
     ),
     mistake(
         "refused-rejoin-raises-timeout",
         "a primary whose Rejoin the backups refuse counts as too slow",
         &[LIARS_RAISE_NOTHING],
-        &[Shape { calm: true, replicas: Some(7), ..with("split-rejoiner") }],
+        &[RunShape { calm: true, replicas: Some(7), ..with("split-rejoiner") }],
     ),
     mistake(
         "quick-decision-lowers-timeout",
@@ -72,6 +72,6 @@ pub(super) const ALL: &[Mistake] = &[
         "every-request-is-resent",
         "a client that hears nothing repeats all its requests",
         &[FEW_RESENDS],
-        &[Shape { slow_links: Switch::Always, ..FAULTS }],
+        &[RunShape { slow_links: Switch::Always, ..FAULTS }],
     ),
 ];

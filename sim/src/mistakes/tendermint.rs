@@ -1,6 +1,6 @@
 //! The mistakes in Tendermint. Most have a story that leads to the state in which their rule matters.
 
-use super::{FAULTS, Mistake, Shape, Who, mistake, told, with};
+use super::{FAULTS, Mistake, RunShape, Who, mistake, told, with};
 use crate::check::proofs;
 use crate::check::tendermint::turns;
 use crate::plan::{Length, Switch};
@@ -12,23 +12,23 @@ const LOCKS: &str = "locks hold";
 const ORDER: &str = "rounds and heights begin in order";
 
 /// Nobody lies and nothing fails.
-const CALM: Shape = Shape { protocol: EngineKind::Tendermint, calm: true, ..FAULTS };
+const CALM: RunShape = RunShape { protocol: EngineKind::Tendermint, calm: true, ..FAULTS };
 
-const fn steered(story: &'static str) -> Shape {
-    Shape { protocol: EngineKind::Tendermint, ..told(story) }
+const fn steered(story: &'static str) -> RunShape {
+    RunShape { protocol: EngineKind::Tendermint, ..told(story) }
 }
 
 /// One of four replicas plays this attack, and nothing fails.
-const fn against(attack: &'static str) -> Shape {
-    Shape { protocol: EngineKind::Tendermint, calm: true, replicas: Some(4), ..with(attack) }
+const fn against(attack: &'static str) -> RunShape {
+    RunShape { protocol: EngineKind::Tendermint, calm: true, replicas: Some(4), ..with(attack) }
 }
 
 /// Up to two liars of seven pass the lead to each other.
-const NEIGHBOURS: Shape =
-    Shape { replicas: Some(7), length: Length::Short, ..against("turn-rejoiner") };
+const NEIGHBOURS: RunShape =
+    RunShape { replicas: Some(7), length: Length::Short, ..against("turn-rejoiner") };
 
 /// A liar replays old requests into slow batches, and clients do nothing but write.
-const REPLAYED: Shape = Shape {
+const REPLAYED: RunShape = RunShape {
     calm: false,
     hasty: true,
     changes: Switch::Never,
@@ -36,10 +36,10 @@ const REPLAYED: Shape = Shape {
     ..against("turn-rejoiner")
 };
 
-const SPLICED: &[Shape] = &[
+const SPLICED: &[RunShape] = &[
     against("splicer"),
-    Shape { attack: Who::Named("splicer"), ..steered("carried-lock") },
-    Shape { hasty: true, length: Length::Short, ..against("splicer") },
+    RunShape { attack: Who::Named("splicer"), ..steered("carried-lock") },
+    RunShape { hasty: true, length: Length::Short, ..against("splicer") },
 ];
 
 pub(super) const ALL: &[Mistake] = &[
@@ -83,13 +83,13 @@ pub(super) const ALL: &[Mistake] = &[
         "rejoins-keep-the-lead",
         "the same in PBFT, where each epoch restarts the timers",
         &["liveness"],
-        &[Shape { protocol: EngineKind::Pbft, ..NEIGHBOURS }],
+        &[RunShape { protocol: EngineKind::Pbft, ..NEIGHBOURS }],
     ),
     mistake(
         "rejoin-refused-in-every-view",
         "backups of PBFT that know different Rejoins refuse each other's proposals for ever",
         &["liveness"],
-        &[Shape { calm: true, replicas: Some(7), ..with("split-rejoiner") }],
+        &[RunShape { calm: true, replicas: Some(7), ..with("split-rejoiner") }],
     ),
     mistake(
         "epoch-end-forgotten-at-start",

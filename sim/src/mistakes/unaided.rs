@@ -2,22 +2,22 @@
 
 use super::authority::MODULE;
 use super::members::QUIET;
-use super::{Mistake, SEED, Shape, Who, mistake};
+use super::{Mistake, RunShape, SEED, Who, mistake};
 use crate::check::{claims, following, proofs, store};
 use crate::client::witnesses;
 use crate::plan::{Length, StoryChoice, Switch};
 use crate::world::browsing;
 use conclave_protocol::protocols::EngineKind;
 
-const PBFT: Shape = Shape {
+const PBFT: RunShape = RunShape {
     changes: Switch::Random,
     pruning: Switch::Random,
     coordination: Switch::Random,
     length: Length::Mixed,
     ..SEED
 };
-pub(super) const TENDERMINT: Shape = Shape { protocol: EngineKind::Tendermint, ..PBFT };
-const RAFT: Shape = Shape { protocol: EngineKind::Raft, ..PBFT };
+pub(super) const TENDERMINT: RunShape = RunShape { protocol: EngineKind::Tendermint, ..PBFT };
+const RAFT: RunShape = RunShape { protocol: EngineKind::Raft, ..PBFT };
 
 pub(super) const ALL: &[Mistake] = &[
     mistake(
@@ -30,7 +30,7 @@ pub(super) const ALL: &[Mistake] = &[
         "lease-needs-its-client",
         "a lease cannot end once its client is revoked",
         &["liveness"],
-        &[Shape {
+        &[RunShape {
             wish: Some("clients"),
             coordination: Switch::Always,
             length: Length::Short,
@@ -41,7 +41,7 @@ pub(super) const ALL: &[Mistake] = &[
         "old-view-changes-reused",
         "a NEW-VIEW may rest on VIEW-CHANGEs of another view",
         &["certificates are a quorum's"],
-        &[Shape { attack: Who::Named("new-view-liar"), length: Length::Short, ..PBFT }],
+        &[RunShape { attack: Who::Named("new-view-liar"), length: Length::Short, ..PBFT }],
     ),
     mistake(
         "start-ends-view-change",
@@ -59,7 +59,7 @@ pub(super) const ALL: &[Mistake] = &[
         "round-forgotten-at-start",
         "a restart returns to round 0",
         &["liveness"],
-        &[Shape {
+        &[RunShape {
             attack: Who::None,
             story: StoryChoice::Rare,
             length: Length::Short,
@@ -82,19 +82,24 @@ pub(super) const ALL: &[Mistake] = &[
         "raft-earlier-vote-counted",
         "a candidate counts a vote of an earlier term",
         &["log matching"],
-        &[Shape { length: Length::Short, ..super::ELECTIONS }],
+        &[RunShape { length: Length::Short, ..super::ELECTIONS }],
     ),
     mistake(
         "owner-of-another-replica",
         "any owner passes for the owner of a replica",
         &["governance"],
-        &[Shape { wish: Some("trespass"), length: Length::Short, ..PBFT }],
+        &[RunShape { wish: Some("trespass"), length: Length::Short, ..PBFT }],
     ),
     mistake(
         "renewal-keeps-tally",
         "a renewal keeps the votes to end the lease",
         &["results equal the model's"],
-        &[Shape { attack: Who::Named("lease-thief"), calm: true, length: Length::Short, ..PBFT }],
+        &[RunShape {
+            attack: Who::Named("lease-thief"),
+            calm: true,
+            length: Length::Short,
+            ..PBFT
+        }],
     ),
     mistake(
         "parent-hash-not-compared",
@@ -160,7 +165,7 @@ pub(super) const ALL: &[Mistake] = &[
         "view-change-without-certificate",
         "a VIEW-CHANGE may claim a checkpoint without any certificate",
         &[claims::NAME],
-        &[Shape {
+        &[RunShape {
             hasty: true,
             calm: true,
             length: Length::Short,

@@ -1,6 +1,6 @@
 //! The mistakes that only unequal clients and members show.
 
-use super::{Mistake, SEED, Shape, mistake};
+use super::{Mistake, RunShape, SEED, mistake};
 use crate::plan::Unequal::{
     self, Calls, Clients, Drip, FalseAlarm, Far, Junk, Needed, OneReplyShort, Pauses, SlowMember,
     SlowPeer,
@@ -10,8 +10,8 @@ use crate::world::unequal::{
 };
 use conclave_protocol::protocols::EngineKind;
 
-pub(super) const fn of(unequal: Unequal) -> Shape {
-    Shape { unequal: Some(unequal), ..SEED }
+pub(super) const fn of(unequal: Unequal) -> RunShape {
+    RunShape { unequal: Some(unequal), ..SEED }
 }
 
 pub(super) const ALL: &[Mistake] = &[
@@ -115,7 +115,7 @@ pub(super) const ALL: &[Mistake] = &[
         "raft-silence-counts-as-response-time",
         "each wait of a follower for entries lengthens the next one",
         &[RETURNS_QUICKLY],
-        &[Shape { protocol: EngineKind::Raft, ..of(SlowMember) }],
+        &[RunShape { protocol: EngineKind::Raft, ..of(SlowMember) }],
     ),
     mistake(
         "timeout-outlasts-its-cause",
@@ -127,6 +127,6 @@ pub(super) const ALL: &[Mistake] = &[
         "raft-pauses-are-remembered",
         "pauses of the leader lengthen the election timeout for minutes",
         &[TIMEOUTS_RECOVER],
-        &[Shape { protocol: EngineKind::Raft, ..of(Pauses) }],
+        &[RunShape { protocol: EngineKind::Raft, ..of(Pauses) }],
     ),
 ];

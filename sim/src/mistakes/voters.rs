@@ -1,15 +1,15 @@
 //! The mistakes in Raft's changes of versions and voters.
 
-use super::{FAULTS, Mistake, Shape, mistake, told};
+use super::{FAULTS, Mistake, RunShape, mistake, told};
 use crate::plan::Switch;
 use conclave_protocol::protocols::EngineKind;
 
 /// The members change during faults.
-const FAULTY: Shape = Shape { protocol: EngineKind::Raft, changes: Switch::Always, ..FAULTS };
+const FAULTY: RunShape = RunShape { protocol: EngineKind::Raft, changes: Switch::Always, ..FAULTS };
 
 /// This story with so many voters, and no other faults.
-const fn among(voters: u16, story: &'static str) -> Shape {
-    Shape {
+const fn among(voters: u16, story: &'static str) -> RunShape {
+    RunShape {
         protocol: EngineKind::Raft,
         replicas: Some(voters),
         changes: Switch::Always,
@@ -22,7 +22,7 @@ pub(super) const ALL: &[Mistake] = &[
         "raft-switch-journaled-without-consent",
         "a follower journals a switch without its operator's consent",
         &["switches need consent"],
-        &[Shape { calm: true, replicas: Some(3), ..FAULTY }],
+        &[RunShape { calm: true, replicas: Some(3), ..FAULTY }],
     ),
     mistake(
         "raft-change-before-execution",

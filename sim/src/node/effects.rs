@@ -2,7 +2,7 @@
 //!
 //! Each output of the replica is a boundary at which the power may fail.
 
-use super::{DRAIN_MAX, Ended, Loss, Node, PEER_ITEMS_MAX, Task};
+use super::{DRAIN_MAX, ExitReason, Loss, Node, PEER_ITEMS_MAX, Task};
 use crate::check::Fact;
 use crate::coverage::observed;
 use crate::engine::{AnyMessage, Simulated, signatures};
@@ -34,13 +34,13 @@ impl<E: Simulated> Node<E> {
         }
         fabric.boundaries += 1;
         if fabric.blackout_at.is_some_and(|at| fabric.boundaries > at) {
-            process.ended = Some(Ended::Power);
+            process.ended = Some(ExitReason::Power);
             return false;
         }
         match &mut self.power {
             Some(0) => {
                 fabric.power_went = true;
-                process.ended = Some(Ended::Power);
+                process.ended = Some(ExitReason::Power);
                 false
             }
             Some(left) => {
@@ -52,7 +52,7 @@ impl<E: Simulated> Node<E> {
     }
 
     /// Ends the process for this reason, if it has not ended already.
-    pub(crate) fn end(&mut self, ended: Ended) {
+    pub(crate) fn end(&mut self, ended: ExitReason) {
         if let Some(process) = &mut self.process
             && process.ended.is_none()
         {
@@ -266,7 +266,7 @@ impl<E: Simulated> Node<E> {
     /// Writes all waiting records to the disk, with one sync.
     fn sync(&mut self, fabric: &mut Fabric) {
         if self.is_full() {
-            return self.end(Ended::Disk("no space left for the journal".to_owned()));
+            return self.end(ExitReason::Disk("no space left for the journal".to_owned()));
         }
         let Some(process) = &mut self.process else { return };
         process.syncing = process.writes.drain(..).collect();
@@ -282,7 +282,7 @@ impl<E: Simulated> Node<E> {
             return;
         }
         if self.tear == Some(0) {
-            return self.end(Ended::Power);
+            return self.end(ExitReason::Power);
         }
         self.tear = self.tear.map(|left| left - 1);
         let Some(process) = &mut self.process else { return };
@@ -346,7 +346,7 @@ impl<E: Simulated> Node<E> {
             }
             ReplicaOutput::RolledBack { reason } => {
                 fabric.saw(&Fact::RolledBack { replica, lost: self.is_faulty(), reason: &reason });
-                self.end(Ended::RolledBack(reason));
+                self.end(ExitReason::RolledBack(reason));
             }
             ReplicaOutput::Halted { reason } => {
                 let consented = self.process.as_ref().map(|process| process.consented_at_start);
@@ -355,10 +355,10 @@ impl<E: Simulated> Node<E> {
                     versions.find(|it| Some(*it) > consented && reason == it.lacks_consent());
                 if let Some(version) = lacked {
                     fabric.saw(&Fact::LeftBehind { replica, version });
-                    return self.end(Ended::LeftBehind);
+                    return self.end(ExitReason::LeftBehind);
                 }
                 fabric.saw(&Fact::Halted { replica, reason: &reason });
-                self.end(Ended::Halted(reason));
+                self.end(ExitReason::Halted(reason));
             }
         }
     }

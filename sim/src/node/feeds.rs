@@ -9,9 +9,9 @@ use conclave_consensus::host::{
     FeedHost, FeedLinks, PagesServed, Paging, RecentChanges, feed_request,
 };
 use conclave_ledger::blocks::LedgerHandle;
-use conclave_protocol::frames::feed_wire::Report;
+use conclave_protocol::frames::feed_wire::FeedReport;
 use conclave_protocol::frames::page_wire::{PageBatch, PageReply};
-use conclave_protocol::outcome::Found;
+use conclave_protocol::outcome::ReadOutcome;
 use conclave_protocol::table::StorageError;
 use conclave_protocol::types::ClientId;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ pub(crate) struct Feeds {
 
 /// The reports of one turn, each with its client.
 #[derive(Default)]
-struct Reports(Vec<(u16, Report)>);
+struct Reports(Vec<(u16, FeedReport)>);
 
 impl Feeds {
     pub(crate) fn new(ledger: LedgerHandle<LedgerDisk>) -> Self {
@@ -46,7 +46,7 @@ impl FeedLinks<u16> for Reports {
         Some(true)
     }
 
-    fn send(&mut self, client: u16, report: Report) {
+    fn send(&mut self, client: u16, report: FeedReport) {
         self.0.push((client, report));
     }
 
@@ -91,7 +91,7 @@ impl<E: Simulated> Node<E> {
     ) -> Result<(), StorageError> {
         if let Some(PagesServed { read, mut found, charge, .. }) = served {
             self.charge(fabric, &read.client, charge);
-            if let Found::State(state) = &mut found {
+            if let ReadOutcome::State(state) = &mut found {
                 let mut reply = PageReply::decode(&state.answer).expect("our own reply");
                 if let Some(traitor) = &mut self.traitor {
                     traitor.page(&mut reply);

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// Whether an operator runs a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum OperatorStanding {
     /// It has never been started.
     Spare,
     /// It is started again whenever it ends.
@@ -22,7 +22,7 @@ pub enum Standing {
 /// A replica's home. Faults of its disks leave it alone.
 pub struct Home {
     /// Whether the replica is run.
-    pub standing: Standing,
+    pub standing: OperatorStanding,
     /// The key with which it runs.
     pub key: Arc<SecretKey>,
     /// The keys that its owner has offered as its next one.
@@ -42,7 +42,7 @@ impl Home {
     #[must_use]
     pub fn new(id: u16) -> Self {
         Self {
-            standing: Standing::Serving,
+            standing: OperatorStanding::Serving,
             key: keys::replica(id),
             next_keys: Vec::new(),
             consent: None,

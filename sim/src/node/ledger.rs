@@ -1,16 +1,16 @@
 //! The executor thread and the background thread of a simulated process, as the node has them.
 
-use super::{Ended, Loss, Node, Process, Task};
+use super::{ExitReason, Loss, Node, Process, Task};
 use crate::check::Fact;
 use crate::disk::LedgerDisk;
 use crate::engine::Simulated;
 use crate::fabric::{Event, Fabric, Wake};
 use crate::structure::decode;
 use conclave_consensus::host::{
-    BackgroundTask, EvidenceKeeper, Examined, LedgerNews, LedgerOutput, LedgerTask, Offence,
-    ReadOutput, ReadPermission, Recorded, ReplicaEvent,
+    BackgroundTask, EvidenceKeeper, ExaminedEvidence, LedgerNews, LedgerOutput, LedgerTask,
+    Offence, ReadOutput, ReadPermission, Recorded, ReplicaEvent,
 };
-use conclave_consensus::server::reads::Read;
+use conclave_consensus::server::reads::QueuedRead;
 use conclave_engines::engine::{Input, To};
 use conclave_ledger::blocks::StoredBlock;
 use conclave_ledger::executor::{Executed, Executor};
@@ -20,9 +20,9 @@ use conclave_protocol::epoch_chain::EpochChain;
 use conclave_protocol::frames::client_wire::NodeFrame;
 use conclave_protocol::frames::lease_timers::TimerQuery;
 use conclave_protocol::frames::read_batch::{ReadBatch, Results};
-use conclave_protocol::frames::read_wire::{self, Answer, Consistency};
-use conclave_protocol::message::{BlockReplies, Change, SignedRequest, results_tree};
-use conclave_protocol::outcome::{Found, State};
+use conclave_protocol::frames::read_wire::{self, Consistency, ReadAnswer};
+use conclave_protocol::message::{BatchChange, BlockReplies, SignedRequest, results_tree};
+use conclave_protocol::outcome::{ReadOutcome, State};
 use conclave_protocol::table::StorageError;
 use conclave_protocol::transfer_target::TransferTarget;
 use conclave_protocol::types::Sequence;
@@ -74,7 +74,7 @@ impl<E: Simulated> Node<E> {
             }
             let done = self.execute_task(fabric, task).and_then(|()| self.read_what_is_due(fabric));
             if let Err(error) = done {
-                return self.end(Ended::Disk(error.to_string()));
+                return self.end(ExitReason::Disk(error.to_string()));
             }
         }
         let Some(process) = &mut self.process else { return };
@@ -140,7 +140,7 @@ impl<E: Simulated> Node<E> {
             LedgerOutput::Executed(executed) => self.executed(fabric, &executed),
             LedgerOutput::Checkpoint(job) => self.job(fabric, BackgroundTask::Checkpoint(job)),
             LedgerOutput::News(LedgerNews::Halted(reason)) if self.update_program(fabric) => {
-                self.end(Ended::Disk(reason));
+                self.end(ExitReason::Disk(reason));
             }
             LedgerOutput::News(mut news) => {
                 if let (LedgerNews::Roster(roster), Some(traitor)) = (&mut news, &self.traitor) {
@@ -301,14 +301,15 @@ impl<E: Simulated> Node<E> {
                 None => break,
                 Some(ReadOutput::Found(read, mut found)) => {
                     self.charge(fabric, &read.client, Offence::of_read(&read.question, &found));
-                    if let (Some(lease), Found::State(state)) =
+                    if let (Some(lease), ReadOutcome::State(state)) =
                         (TimerQuery::lease_in(&read.question.operations), &found)
                     {
                         let remaining_ms = decode(&state.answer).expect("our own reply");
                         let (replica, height) = (self.id, state.height);
                         fabric.saw(&Fact::LeaseTimer { replica, lease, height, remaining_ms });
                     }
-                    if let (Some(traitor), Found::State(state)) = (&mut self.traitor, &mut found)
+                    if let (Some(traitor), ReadOutcome::State(state)) =
+                        (&mut self.traitor, &mut found)
                         && read.question.consistency == Consistency::Stale
                     {
                         traitor.read_stale(&read.question.operations, state);
@@ -317,7 +318,7 @@ impl<E: Simulated> Node<E> {
                 }
                 Some(ReadOutput::Batch { read, mut found, charge, .. }) => {
                     self.charge(fabric, &read.client, charge);
-                    if let Found::State(state) = &mut found {
+                    if let ReadOutcome::State(state) = &mut found {
                         self.on_batch_served(fabric, &read, state);
                     }
                     self.answer_read_with(fabric, &read, found);
@@ -333,7 +334,7 @@ impl<E: Simulated> Node<E> {
     }
 
     /// Shows the reply to a batch of reads to the checks, or to the traitor, which may change it.
-    fn on_batch_served(&mut self, fabric: &mut Fabric, read: &Read<u16>, state: &mut State) {
+    fn on_batch_served(&mut self, fabric: &mut Fabric, read: &QueuedRead<u16>, state: &mut State) {
         let batch = ReadBatch::decode(&read.question.operations).expect("the batch has run");
         let mut results: Results =
             wire::decode(&state.answer, wire::FRAME_BYTES_MAX).expect("our own results");
@@ -347,14 +348,19 @@ impl<E: Simulated> Node<E> {
         }
     }
 
-    pub(crate) fn read_elsewhere(&mut self, fabric: &mut Fabric, read: &Read<u16>) {
+    pub(crate) fn read_elsewhere(&mut self, fabric: &mut Fabric, read: &QueuedRead<u16>) {
         let leader = self.status().and_then(|status| status.primary);
         let leader = leader.filter(|leader| leader.0 != self.id);
-        self.answer_read_with(fabric, read, Found::Elsewhere { leader });
+        self.answer_read_with(fabric, read, ReadOutcome::Elsewhere { leader });
     }
 
-    pub(crate) fn answer_read_with(&mut self, fabric: &mut Fabric, read: &Read<u16>, found: Found) {
-        let answer = read_wire::encode(&Answer { token: read.question.token, found });
+    pub(crate) fn answer_read_with(
+        &mut self,
+        fabric: &mut Fabric,
+        read: &QueuedRead<u16>,
+        found: ReadOutcome,
+    ) {
+        let answer = read_wire::encode(&ReadAnswer { token: read.question.token, found });
         self.tell(fabric, read.connection, answer);
     }
 
@@ -368,7 +374,7 @@ impl<E: Simulated> Node<E> {
         }
         let done = self.carry_out_job(fabric, job);
         if let Err(error) = done {
-            return self.end(Ended::Disk(error.to_string()));
+            return self.end(ExitReason::Disk(error.to_string()));
         }
         let Some(process) = &mut self.process else { return };
         if !process.jobs.is_empty() {
@@ -413,7 +419,9 @@ impl<E: Simulated> Node<E> {
                         chain,
                     )
                 });
-                if let Examined::New(fault) = keeper.examine(*evidence, &process.accusations)? {
+                if let ExaminedEvidence::New(fault) =
+                    keeper.examine(*evidence, &process.accusations)?
+                {
                     fabric.saw(&Fact::Kept { replica: self.id, fault: &fault });
                     process.accusations.push(keeper.keep(fault)?);
                 }
@@ -439,11 +447,11 @@ fn as_executed(StoredBlock { header, results, batch, .. }: StoredBlock) -> Execu
 }
 
 /// A change in words, for the trace.
-fn describe(change: &Change) -> String {
+fn describe(change: &BatchChange) -> String {
     match change {
-        Change::Rejoin(rejoin) => format!("a Rejoin of r{}", rejoin.value.replica),
-        Change::Version(switch) => format!("a switch to version {}", switch.version),
-        Change::Configure(configure) => {
+        BatchChange::Rejoin(rejoin) => format!("a Rejoin of r{}", rejoin.value.replica),
+        BatchChange::Version(switch) => format!("a switch to version {}", switch.version),
+        BatchChange::Configure(configure) => {
             let voters: Vec<u16> = configure.members.iter().map(|member| member.id.0).collect();
             format!("change {} with the voters {voters:?}", configure.pending)
         }

@@ -28,9 +28,9 @@ use super::engine::{Recovery, Simulated, StartError};
 use super::fabric::{Event, Fabric, Wake};
 use crate::disk::{JournalDisk, LedgerDisk};
 use crate::node::feeds::Feeds;
-use crate::node::home::{Home, Standing};
+use crate::node::home::{Home, OperatorStanding};
 use crate::node::links::PeerLinks;
-use crate::node::order::{Counted, Shared};
+use crate::node::order::{CountedEngine, SharedCounts};
 use crate::node::transfer::transfer_of;
 use conclave_consensus::host::{
     BackgroundHost, BackgroundTask, Debts, EvidenceKeeper, IngressHost, LedgerHost, LedgerNews,
@@ -77,7 +77,7 @@ pub(super) enum Task {
 
 /// The reason for which a process ended by itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum ExitReason {
     /// The power failed, at the boundary that the plan named.
     Power,
     /// A disk failed.
@@ -151,9 +151,9 @@ pub struct ExecutionCost {
 pub(super) struct Process<E: Simulated> {
     pub boot: u64,
     pub started_ms: u64,
-    pub replica: ReplicaHost<Counted<E>>,
+    pub replica: ReplicaHost<CountedEngine<E>>,
     /// The count of emitted and durable records, by which the order of effects is checked.
-    pub order: Shared,
+    pub order: SharedCounts,
     pub decode_context: DecodeContext<E::Progress>,
     pub status: EngineStatus,
     pub inbox: VecDeque<ReplicaEvent<E::Message>>,
@@ -185,7 +185,7 @@ pub(super) struct Process<E: Simulated> {
     pub lease_until_ms: u64,
     /// The version to which its operator had consented when it started.
     pub consented_at_start: ClusterVersion,
-    pub ended: Option<Ended>,
+    pub ended: Option<ExitReason>,
 }
 
 /// A replica: its disks and settings, which survive its process, and the process while it runs.
@@ -258,7 +258,7 @@ pub struct Node<E: Simulated = Pbft> {
     /// The traitor through which its messages pass, if it is one.
     pub traitor: Option<Traitor>,
     /// The reason for which its last process ended by itself.
-    pub last_end: Option<Ended>,
+    pub last_end: Option<ExitReason>,
 }
 
 impl Node<Family> {
@@ -338,7 +338,7 @@ impl<E: Simulated> Node<E> {
 
     /// The reason for which its process ended by itself, if it did.
     #[must_use]
-    pub fn ended(&self) -> Option<Ended> {
+    pub fn ended(&self) -> Option<ExitReason> {
         self.process.as_ref().and_then(|process| process.ended.clone())
     }
 
@@ -498,7 +498,7 @@ impl<E: Simulated> Node<E> {
         let mind = if self.traitor.is_some() { " traitor" } else { "" };
         let lost = self.lost.map_or(String::new(), |lost| format!(" lost {lost:?}"));
         match &self.process {
-            None if self.home.standing != Standing::Serving => {
+            None if self.home.standing != OperatorStanding::Serving => {
                 format!("r{} {:?}", self.id, self.home.standing)
             }
             None => format!("r{}{mind}{lost} down (ended: {:?})", self.id, self.last_end),
@@ -527,7 +527,7 @@ impl<E: Simulated> Node<E> {
         self.boot += 1;
         let recovered = match self.recover(fabric, records) {
             // As in the node, a journal that cannot be understood counts as lost. This is tried once.
-            Err(Ended::Failed(StartError { of_the_journal: true, .. }))
+            Err(ExitReason::Failed(StartError { of_the_journal: true, .. }))
                 if !lost && self.is_faulty() =>
             {
                 self.journal.lose();
@@ -562,9 +562,9 @@ impl<E: Simulated> Node<E> {
                     let reason = "the journal is lost".to_owned();
                     let known = self.lost.is_some();
                     self.last_end = Some(if known {
-                        Ended::Disk(reason)
+                        ExitReason::Disk(reason)
                     } else {
-                        Ended::Failed(StartError { reason, of_the_journal: true })
+                        ExitReason::Failed(StartError { reason, of_the_journal: true })
                     });
                     return None;
                 };
@@ -582,7 +582,7 @@ impl<E: Simulated> Node<E> {
         &self,
         fabric: &mut Fabric,
         records: Records,
-    ) -> Result<Recovered<E, E::Message>, Ended> {
+    ) -> Result<Recovered<E, E::Message>, ExitReason> {
         let key = Arc::clone(&self.home.key);
         let id = ReplicaId(self.id);
         let ledger = Arc::clone(&self.ledger);
@@ -593,14 +593,14 @@ impl<E: Simulated> Node<E> {
         }
         let genesis = &fabric.genesis;
         let mut executor = Executor::open(ledger, KeyValueStore, genesis, id, Arc::clone(&key))
-            .map_err(|_| Ended::Disk("the ledger does not open".to_owned()))?
+            .map_err(|_| ExitReason::Disk("the ledger does not open".to_owned()))?
             .with_applications(fabric.program(self.id))
             // Some replicas have room for all of the trie, some for a part, and some for no page.
             .with_trie_cache([usize::MAX, 4 << 10, 0][usize::from(id.0) % 3]);
         if let Some(consent) = &self.home.consent {
             executor
                 .store_consent(consent.clone())
-                .map_err(|error| Ended::Disk(error.to_string()))?;
+                .map_err(|error| ExitReason::Disk(error.to_string()))?;
             self.consented(fabric, consent);
         }
         let seed = fabric.random.draw();
@@ -608,7 +608,7 @@ impl<E: Simulated> Node<E> {
         let now = fabric.wall(self.skew_ms);
         let genesis = Arc::clone(&fabric.genesis);
         let (engine, effects) = E::recover(Recovery { id, key, genesis, seed, records, tip, now })
-            .map_err(Ended::Failed)?;
+            .map_err(ExitReason::Failed)?;
         Ok((executor, engine, effects))
     }
 
@@ -623,12 +623,12 @@ impl<E: Simulated> Node<E> {
         fabric.set_running(id, true);
         let jobs = executor.pending_checkpoints().expect("memory can be read");
         let diverged = executor.diverged().cloned();
-        let order = Shared::default();
+        let order = SharedCounts::default();
         order.lock().emitted(&effects);
         let reads = Arc::new(Reads::new(boot << 32));
         let (key, faults) = (Arc::clone(&self.home.key), fabric.genesis.faults());
         let (decode_context, status) = (engine.decode_context(), engine.status());
-        let mut replica = ReplicaHost::new(Counted::new(engine, order.clone()), effects)
+        let mut replica = ReplicaHost::new(CountedEngine::new(engine, order.clone()), effects)
             .with_notices(Notices::new(ReplicaId(id), key, fabric.cluster, faults));
         LedgerNews::at_start(&executor).into_iter().for_each(|news| replica.handle(news.into()));
         if let Some((number, owner)) = self.home.owner.clone() {
@@ -677,7 +677,7 @@ impl<E: Simulated> Node<E> {
         let begun = self.process.as_mut().map(|process| process.ledger.begin());
         let begun = begun.unwrap_or(Ok(())).and_then(|()| self.carry_out_ledger(fabric));
         if let Err(error) = begun.and_then(|()| self.check_floor(fabric)) {
-            return self.end(Ended::Disk(error.to_string()));
+            return self.end(ExitReason::Disk(error.to_string()));
         }
         for job in jobs {
             self.job(fabric, BackgroundTask::Checkpoint(Box::new(job)));

@@ -26,14 +26,14 @@ use std::sync::Arc;
 
 /// The number of records that an engine emitted, and of those that are durable.
 #[derive(Debug, Default)]
-pub(crate) struct Order {
+pub(crate) struct RecordCounts {
     emitted: u64,
     durable: u64,
     /// For each effect that has not left and waits for all Persists before it: the number of these.
     waiting: VecDeque<u64>,
 }
 
-impl Order {
+impl RecordCounts {
     /// Takes in the effects that an engine emitted.
     pub(crate) fn emitted<M>(&mut self, effects: &[Effect<M>]) {
         for effect in effects {
@@ -80,22 +80,22 @@ fn waits<M>(effect: &Effect<M>) -> bool {
 /// The counts, shared by an engine and its driver. Both are on one thread; the mutex is there because an engine has to
 /// be `Send`.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Shared(Arc<Mutex<Order>>);
+pub(crate) struct SharedCounts(Arc<Mutex<RecordCounts>>);
 
-impl Shared {
-    pub(crate) fn lock(&self) -> MutexGuard<'_, Order> {
+impl SharedCounts {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, RecordCounts> {
         self.0.lock()
     }
 }
 
 /// An engine whose effects are counted.
-pub(crate) struct Counted<E> {
+pub(crate) struct CountedEngine<E> {
     engine: E,
-    order: Shared,
+    order: SharedCounts,
 }
 
-impl<E> Counted<E> {
-    pub(crate) fn new(engine: E, order: Shared) -> Self {
+impl<E> CountedEngine<E> {
+    pub(crate) fn new(engine: E, order: SharedCounts) -> Self {
         Self { engine, order }
     }
 
@@ -106,7 +106,7 @@ impl<E> Counted<E> {
 }
 
 #[deny(clippy::missing_trait_methods, reason = "a default would hide the inner engine's method")]
-impl<E: Engine> Engine for Counted<E> {
+impl<E: Engine> Engine for CountedEngine<E> {
     type Message = E::Message;
     type Progress = E::Progress;
 
@@ -248,7 +248,7 @@ impl<E: Engine> Engine for Counted<E> {
     }
 }
 
-impl<E: fmt::Display> fmt::Display for Counted<E> {
+impl<E: fmt::Display> fmt::Display for CountedEngine<E> {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.engine.fmt(out)
     }
@@ -283,7 +283,7 @@ mod tests {
         ];
         let write = JournalWrite { number: WriteNumber(1), records: vec![persist(false)] };
         for (synced, early) in [(false, 1), (true, 0)] {
-            let mut order = Order::default();
+            let mut order = RecordCounts::default();
             order.emitted(&effects);
             assert_eq!(order.leaves(&all), 0);
             assert_eq!(order.leaves(&send(After::Persists(0))), 0);

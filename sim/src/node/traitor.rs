@@ -2,7 +2,7 @@
 
 use super::Node;
 use crate::adversary::traitor::Deed;
-use crate::adversary::{Adversary, TraitorContext, Verdict};
+use crate::adversary::{Adversary, SendVerdict, TraitorContext};
 use crate::engine::{AnyMessage, Knowledge, Simulated, translation};
 use crate::fabric::{Event, Fabric};
 use crate::to_client::ToClient;
@@ -209,16 +209,16 @@ impl<E: Simulated> Node<E> {
 fn pass<T: Clone>(
     adversaries: &mut [Box<dyn Adversary>],
     first: &T,
-    mut say: impl FnMut(&mut dyn Adversary, &T) -> Verdict<T>,
+    mut say: impl FnMut(&mut dyn Adversary, &T) -> SendVerdict<T>,
 ) -> Vec<T> {
     let mut left = vec![first.clone()];
     for mind in adversaries {
         let mut next = Vec::with_capacity(left.len());
         for thing in left {
             match say(mind.as_mut(), &thing) {
-                Verdict::Pass => next.push(thing),
-                Verdict::Drop => {}
-                Verdict::Instead(others) => next.extend(others),
+                SendVerdict::Pass => next.push(thing),
+                SendVerdict::Drop => {}
+                SendVerdict::Instead(others) => next.extend(others),
             }
         }
         left = next;

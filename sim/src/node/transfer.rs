@@ -1,6 +1,6 @@
 //! State transfer of a simulated process. It drives the real [`TransferHost`] as the node's thread for transfers does.
 
-use super::{Ended, Node, Task};
+use super::{ExitReason, Node, Task};
 use crate::check::Fact;
 use crate::coverage::kinds;
 use crate::disk::LedgerDisk;
@@ -91,7 +91,7 @@ impl<E: Simulated> Node<E> {
             Ok(())
         });
         if let Err(error) = done {
-            self.end(Ended::Disk(error.to_string()));
+            self.end(ExitReason::Disk(error.to_string()));
         }
     }
 

@@ -1,7 +1,7 @@
 //! A guest seals a shared prefix, and loses its owner or is expelled. Before and after that, everybody tries to take it over.
 
 use super::Operators;
-use super::errand::Step;
+use super::errand::ErrandStep;
 use super::sealer::{Party, force};
 use super::wishes::{decide, organization};
 use conclave_crypto::digest::Digest;
@@ -14,7 +14,7 @@ use conclave_protocol::sealing::Draft;
 
 impl Operators {
     /// The operators accept any denial. `check/governance/seals.rs` says which attempts have to be denied, and which must not be.
-    pub(super) fn abandon_seal(&mut self, cluster: Digest) -> Vec<Step> {
+    pub(super) fn abandon_seal(&mut self, cluster: Digest) -> Vec<ErrandStep> {
         let [guest, partner, outsider] = [(); 3]
             .map(|()| Party { owner: self.new_key(), name: format!("guest{}", self.keys_made) });
         let successor = Party { owner: self.new_key(), ..guest.clone() };
@@ -37,7 +37,10 @@ impl Operators {
                 .generation(owner.public(), &mut || random.bytes())
                 .expect("it is within the limits");
             let signed = Box::new(Signed::sign(generation.clone(), owner, &cluster));
-            (Step::Send(owner.public(), Operation::AddGeneration(signed).encode()), generation)
+            (
+                ErrandStep::Send(owner.public(), Operation::AddGeneration(signed).encode()),
+                generation,
+            )
         };
         let (seal, first) = add(None, &[(&guest, 1), (&partner, 1)]);
         let attempts: [&[(&Party, u32)]; 5] = [
@@ -51,7 +54,7 @@ impl Operators {
         steps.push(seal);
         for _ in 0..self.random.below(3) {
             let publish = Operation::PublishKey(Box::new(partner.recipient(&cluster, 2)));
-            steps.push(Step::Send(partner.owner.public(), publish.encode()));
+            steps.push(ErrandStep::Send(partner.owner.public(), publish.encode()));
         }
         steps.push(add(Some(&first), attempts[self.random.index(4)]).0);
         steps.extend(if self.random.chance(700) {

@@ -1,6 +1,6 @@
 //! Changes that governance has to deny. Operators try them like any others, and the checks judge what is accepted.
 
-use super::errand::{Errand, Step};
+use super::errand::{Errand, ErrandStep};
 use super::wishes::{decide, join_replica, owner_and_organization, set_limit};
 use super::{Operators, Scene};
 use crate::adversary::history_forgers;
@@ -66,23 +66,23 @@ impl Operators {
                 let (thief, organization) = owner_and_organization(id, scene)?;
                 let register = |join| {
                     let add = Operation::AddClient { join, role: Role::Reader, prefix: Vec::new() };
-                    Step::Send(thief, add.encode())
+                    ErrandStep::Send(thief, add.encode())
                 };
                 let heir = self.new_key();
                 let owner = Join::sign(&heir, &organization, None);
                 let motion = Motion::SetOwner { replica: ReplicaId(id), owner: owner.clone() };
                 vec![
                     register(Join::sign_for_owner(&heir, &organization)),
-                    Step::Propose(Box::new(motion), Vec::new()),
+                    ErrandStep::Propose(Box::new(motion), Vec::new()),
                     register(owner),
-                    Step::Withdraw,
+                    ErrandStep::Withdraw,
                 ]
             }
         };
         Some(Errand::new(steps, scene.fabric.now))
     }
 
-    fn trespass<E: Simulated>(&mut self, scene: &mut Scene<'_, E>) -> Option<Vec<Step>> {
+    fn trespass<E: Simulated>(&mut self, scene: &mut Scene<'_, E>) -> Option<Vec<ErrandStep>> {
         let id = self.subject(Whom::Anybody, scene)?;
         let (_, organization) = owner_and_organization(id, scene)?;
         let join = Join::sign(&self.new_key(), &organization, None);
@@ -97,7 +97,7 @@ impl Operators {
         Some(
             others
                 .flat_map(|(owner, _)| {
-                    operations.iter().map(move |it| Step::Send(owner, it.encode()))
+                    operations.iter().map(move |it| ErrandStep::Send(owner, it.encode()))
                 })
                 .collect(),
         )
@@ -105,7 +105,7 @@ impl Operators {
 }
 
 /// The steps that submit the headers below the switch to version 3 twice, first with a forged one among them.
-fn anchor_the_past<E: Simulated>(scene: &Scene<'_, E>) -> Option<Vec<Step>> {
+fn anchor_the_past<E: Simulated>(scene: &Scene<'_, E>) -> Option<Vec<ErrandStep>> {
     let query = Query::Headers { highest: scene.chronicle().version_3_height?.minus(1), limit: 32 };
     let mut truth = scene.nodes.iter().find_map(|node| {
         let Reply::Headers(headers) = node.browse(&query)? else { return None };
@@ -114,6 +114,7 @@ fn anchor_the_past<E: Simulated>(scene: &Scene<'_, E>) -> Option<Vec<Step>> {
     truth.reverse();
     let mut forged = truth.clone();
     forged[0] = history_forgers::with_other_results(&truth[0]);
-    let send = |headers| Step::Send(keys::owner(0).public(), Operation::Anchor(headers).encode());
+    let send =
+        |headers| ErrandStep::Send(keys::owner(0).public(), Operation::Anchor(headers).encode());
     Some(vec![send(forged), send(truth)])
 }

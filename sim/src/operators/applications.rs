@@ -1,8 +1,8 @@
 //! The errands by which operators work through the [`Agenda`](crate::application::Agenda) of an application.
 
-use super::errand::{Errand, Step};
+use super::errand::{Errand, ErrandStep};
 use super::{Operators, Scene};
-use crate::application::{Item, Proposal};
+use crate::application::{AgendaItem, Proposal};
 use crate::engine::Simulated;
 use crate::keys;
 use conclave_crypto::keys::SecretKey;
@@ -18,32 +18,34 @@ impl Operators {
             return;
         }
         let Some((pause, item)) = self.agenda.0.pop_front() else { return };
-        let mut steps = vec![Step::Pause(pause)];
+        let mut steps = vec![ErrandStep::Pause(pause)];
         let voters = scene.chronicle().voters().iter().map(|it| it.id.0);
         match item {
-            Item::Vote(proposal @ Proposal::Extended(_)) => {
+            AgendaItem::Vote(proposal @ Proposal::Extended(_)) => {
                 steps.push(propose(proposal, scene));
-                steps.extend(voters.map(Step::Approve));
+                steps.extend(voters.map(ErrandStep::Approve));
             }
-            Item::Vote(proposal) => steps.extend([propose(proposal, scene), Step::Pass]),
-            Item::Race([first, second]) => {
-                steps.extend([propose(first, scene), Step::SetAside, propose(second, scene)]);
+            AgendaItem::Vote(proposal) => {
+                steps.extend([propose(proposal, scene), ErrandStep::Pass])
+            }
+            AgendaItem::Race([first, second]) => {
+                steps.extend([propose(first, scene), ErrandStep::SetAside, propose(second, scene)]);
                 let mut votes = Vec::from_iter(voters.flat_map(|id| {
                     [
-                        vec![Step::Approve(id)],
-                        vec![Step::SetAside, Step::Approve(id), Step::SetAside],
+                        vec![ErrandStep::Approve(id)],
+                        vec![ErrandStep::SetAside, ErrandStep::Approve(id), ErrandStep::SetAside],
                     ]
                 }));
                 self.random.shuffle(&mut votes);
                 steps.extend(votes.into_iter().flatten());
             }
-            Item::Limited(name, call) => steps.extend(self.limited_clients(name, &call)),
-            Item::Reader(operations) => {
+            AgendaItem::Limited(name, call) => steps.extend(self.limited_clients(name, &call)),
+            AgendaItem::Reader(operations) => {
                 let reader = self.new_key();
                 let join = Join::sign(&reader, &keys::organization(0), None);
                 let add = Operation::AddClient { join, role: Role::Reader, prefix: Vec::new() };
-                steps.push(Step::Send(keys::owner(0).public(), add.encode()));
-                steps.push(Step::Send(reader.public(), operations));
+                steps.push(ErrandStep::Send(keys::owner(0).public(), add.encode()));
+                steps.push(ErrandStep::Send(reader.public(), operations));
             }
         }
         let mut errand = Errand::new(steps, scene.fabric.now);
@@ -51,7 +53,7 @@ impl Operators {
         self.errands.push(errand);
     }
 
-    fn limited_clients(&mut self, application: &str, call: &[u8]) -> Vec<Step> {
+    fn limited_clients(&mut self, application: &str, call: &[u8]) -> Vec<ErrandStep> {
         let all @ [admin, heir, writer] = &[(); 3].map(|()| self.new_key());
         let mut limited = |key: &SecretKey, role| {
             let names = [application, "other"].into_iter().filter(|_| self.random.chance(500));
@@ -60,25 +62,25 @@ impl Operators {
         };
         let add = |client| extended::Operation::AddLimitedClient(Box::new(client)).encode();
         let mut steps = vec![
-            Step::Send(keys::owner(0).public(), add(limited(admin, Role::Admin))),
-            Step::Send(admin.public(), limited(heir, Role::Writer).unlimited().encode()),
-            Step::Send(admin.public(), add(limited(writer, Role::Writer))),
+            ErrandStep::Send(keys::owner(0).public(), add(limited(admin, Role::Admin))),
+            ErrandStep::Send(admin.public(), limited(heir, Role::Writer).unlimited().encode()),
+            ErrandStep::Send(admin.public(), add(limited(writer, Role::Writer))),
         ];
-        steps.extend(all.iter().map(|key| Step::Send(key.public(), call.to_vec())));
+        steps.extend(all.iter().map(|key| ErrandStep::Send(key.public(), call.to_vec())));
         steps
     }
 }
 
 /// The step that makes a proposal, with what is known only during the run.
-fn propose<E: Simulated>(proposal: Proposal, scene: &Scene<'_, E>) -> Step {
+fn propose<E: Simulated>(proposal: Proposal, scene: &Scene<'_, E>) -> ErrandStep {
     // These may never name an owner.
     let faulty = scene.faulty().filter(|node| scene.chronicle().is_voter(node.id));
     let without = faulty.map(|node| keys::member(node.id).id).collect();
     match proposal {
-        Proposal::Extended(motion) => Step::ProposeExtended(motion),
+        Proposal::Extended(motion) => ErrandStep::ProposeExtended(motion),
         Proposal::Module(deploy, sent, named) => {
             let (deploy, digest) = (Deploy { without, ..deploy }, conclave_module::digest(&named));
-            Step::Propose(Box::new(Motion::DeployModule { deploy, digest }), sent)
+            ErrandStep::Propose(Box::new(Motion::DeployModule { deploy, digest }), sent)
         }
         Proposal::Motion(mut motion) => {
             if let Motion::Deploy(deploy) | Motion::DeployBuild { deploy, .. } = &mut *motion {
@@ -89,7 +91,7 @@ fn propose<E: Simulated>(proposal: Proposal, scene: &Scene<'_, E>) -> Step {
                 *digest = Build::digest_among(&builds, &deploy.application, deploy.version)
                     .expect("the version names its source");
             }
-            Step::Propose(motion, Vec::new())
+            ErrandStep::Propose(motion, Vec::new())
         }
     }
 }

@@ -4,13 +4,13 @@ use super::Scene;
 use super::senders::{Senders, Ticket};
 use crate::engine::Simulated;
 use crate::fabric::Event;
-use crate::node::home::Standing;
+use crate::node::home::OperatorStanding;
 use crate::random::Random;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
 use conclave_protocol::governance::{Closing, Denial, Motion, Operation, Reply, extended};
 use conclave_protocol::join::Join;
-use conclave_protocol::roster::Stage;
+use conclave_protocol::roster::LearnerStage;
 use conclave_protocol::types::{ClientId, ReplicaId};
 use std::collections::VecDeque;
 use std::fmt;
@@ -23,7 +23,7 @@ const LOAD_TIME: u64 = 50_000;
 
 /// One step of an errand.
 #[derive(Debug)]
-pub(super) enum Step {
+pub(super) enum ErrandStep {
     /// A key sends a request, and waits for its result.
     Send(ClientId, Vec<u8>),
     /// A key sends a request, and the next step begins at once.
@@ -62,7 +62,7 @@ pub(super) enum Step {
 
 /// The state of a step after a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Progress {
+pub(super) enum ErrandProgress {
     Waits,
     Done,
     /// The whole errand has ended.
@@ -71,7 +71,7 @@ pub(super) enum Progress {
 
 /// A wish in progress.
 pub(super) struct Errand {
-    steps: VecDeque<Step>,
+    steps: VecDeque<ErrandStep>,
     /// When the first of the steps began, microseconds.
     pub since: u64,
     /// The replica that it removes or replaces.
@@ -87,7 +87,7 @@ pub(super) struct Errand {
 }
 
 impl Errand {
-    pub(super) fn new(steps: Vec<Step>, now: u64) -> Self {
+    pub(super) fn new(steps: Vec<ErrandStep>, now: u64) -> Self {
         let (steps, tickets, proposal) = (steps.into(), Vec::new(), Digest::ZERO);
         Self {
             steps,
@@ -107,9 +107,9 @@ impl Errand {
         senders: &mut Senders,
         random: &mut Random,
         scene: &mut Scene<'_, E>,
-    ) -> Progress {
+    ) -> ErrandProgress {
         while self.tickets.iter().all(|ticket| senders.result(*ticket).is_some()) {
-            let Some(step) = self.steps.pop_front() else { return Progress::Over };
+            let Some(step) = self.steps.pop_front() else { return ErrandProgress::Over };
             let results = std::mem::take(&mut self.tickets);
             let reply = results.first().and_then(|it| senders.result(*it)).map(Reply::decode);
             if let Some(Some(reply)) = &reply {
@@ -117,26 +117,26 @@ impl Errand {
                 scene.fabric.trace.line(now, format_args!("the operators get {reply:?}"));
             }
             match self.take(&step, reply, senders, random, scene) {
-                Progress::Done => self.since = scene.fabric.now,
-                Progress::Over => return Progress::Over,
-                Progress::Waits => {
+                ErrandProgress::Done => self.since = scene.fabric.now,
+                ErrandProgress::Over => return ErrandProgress::Over,
+                ErrandProgress::Waits => {
                     self.steps.push_front(step);
                     break;
                 }
             }
         }
-        Progress::Waits
+        ErrandProgress::Waits
     }
 
     /// Takes a turn of a step. `reply` is `Some` if the step's requests have ended, and holds the first one's reply.
     fn take<E: Simulated>(
         &mut self,
-        step: &Step,
+        step: &ErrandStep,
         reply: Option<Option<Reply>>,
         senders: &mut Senders,
         random: &mut Random,
         scene: &mut Scene<'_, E>,
-    ) -> Progress {
+    ) -> ErrandProgress {
         let waited = scene.fabric.now - self.since;
         let chronicle = scene.chronicle();
         let governance = &chronicle.governance;
@@ -144,14 +144,16 @@ impl Errand {
         let approval = || Operation::Approve(self.proposal).encode();
         let (from, operations) = match (step, reply) {
             (
-                Step::Propose(..) | Step::ProposeExtended(_),
+                ErrandStep::Propose(..) | ErrandStep::ProposeExtended(_),
                 Some(Some(Reply::Voted { proposal, .. })),
             ) => {
                 self.proposal = proposal;
-                return Progress::Done;
+                return ErrandProgress::Done;
             }
-            (Step::Propose(..) | Step::ProposeExtended(_), Some(_)) => return Progress::Over,
-            (Step::ProposeExtended(motion), None) => {
+            (ErrandStep::Propose(..) | ErrandStep::ProposeExtended(_), Some(_)) => {
+                return ErrandProgress::Over;
+            }
+            (ErrandStep::ProposeExtended(motion), None) => {
                 let proposer =
                     owners(scene).into_iter().nth(random.index(chronicle.voters().len()));
                 (
@@ -159,42 +161,48 @@ impl Errand {
                     extended::Operation::Propose(motion.clone()).encode(),
                 )
             }
-            (Step::SetAside, _) => {
+            (ErrandStep::SetAside, _) => {
                 std::mem::swap(&mut self.proposal, &mut self.set_aside);
-                return Progress::Done;
+                return ErrandProgress::Done;
             }
-            (Step::Send(..) | Step::Approve(_) | Step::Withdraw | Step::ReadEvidence, Some(_)) => {
-                return Progress::Done;
+            (
+                ErrandStep::Send(..)
+                | ErrandStep::Approve(_)
+                | ErrandStep::Withdraw
+                | ErrandStep::ReadEvidence,
+                Some(_),
+            ) => {
+                return ErrandProgress::Done;
             }
-            (Step::Send(key, operations), None) => (vec![*key], operations.clone()),
-            (Step::Propose(motion, evidence), None) => {
+            (ErrandStep::Send(key, operations), None) => (vec![*key], operations.clone()),
+            (ErrandStep::Propose(motion, evidence), None) => {
                 let mut owners = owners(scene);
                 let proposer = owners.drain(..).nth(random.index(chronicle.voters().len()));
                 let (motion, evidence) = (Motion::clone(motion), evidence.clone());
                 (proposer.into_iter().collect(), Operation::Propose { motion, evidence }.encode())
             }
-            (Step::Approve(id), None) => match governance.owner_of(ReplicaId(*id)) {
+            (ErrandStep::Approve(id), None) => match governance.owner_of(ReplicaId(*id)) {
                 Some(owner) => (vec![owner], approval()),
-                None => return Progress::Done,
+                None => return ErrandProgress::Done,
             },
-            (Step::Withdraw, None) => match open {
+            (ErrandStep::Withdraw, None) => match open {
                 Some(open) => (vec![open.proposer], Operation::Withdraw(open.id).encode()),
-                None => return Progress::Done,
+                None => return ErrandProgress::Done,
             },
-            (Step::ReadEvidence, None) => match open {
+            (ErrandStep::ReadEvidence, None) => match open {
                 Some(open) => (vec![open.proposer], Operation::ShowEvidence(open.id).encode()),
-                None => return Progress::Done,
+                None => return ErrandProgress::Done,
             },
             // A recovery has written under the prefix since the proposal was made.
-            (Step::Pass, Some(Some(Reply::Denied(Denial::PrefixHasKeys)))) => {
-                return Progress::Over;
+            (ErrandStep::Pass, Some(Some(Reply::Denied(Denial::PrefixHasKeys)))) => {
+                return ErrandProgress::Over;
             }
-            (Step::Pass, _) => {
+            (ErrandStep::Pass, _) => {
                 let Some(open) = open else {
                     let closed =
                         governance.closed.iter().find(|it| it.proposal.id == self.proposal);
                     let passed = closed.is_some_and(|it| it.closing == Closing::Passed);
-                    return if passed { Progress::Done } else { Progress::Over };
+                    return if passed { ErrandProgress::Done } else { ErrandProgress::Over };
                 };
                 // A proposal that has come to have enough votes by a change passes with its next approval.
                 let quorum = scene.faults().of(chronicle.voters().len()).quorum();
@@ -204,57 +212,57 @@ impl Errand {
                 owners.retain(|owner| has_enough || !open.approvals.contains(owner));
                 // A deployment may wait for a faulty voter that never gets an owner.
                 if owners.is_empty() && votes >= quorum && waited >= FAULTY_WAIT {
-                    return Progress::Over;
+                    return ErrandProgress::Over;
                 }
                 (owners, approval())
             }
-            (Step::SendAside(key, operations), _) => {
+            (ErrandStep::SendAside(key, operations), _) => {
                 senders.submit(*key, operations.clone());
-                return Progress::Done;
+                return ErrandProgress::Done;
             }
-            (Step::Replay(key, number), _) => {
+            (ErrandStep::Replay(key, number), _) => {
                 senders.replay(*key, *number, scene.fabric);
-                return Progress::Done;
+                return ErrandProgress::Done;
             }
-            (Step::Stray(key), _) => {
+            (ErrandStep::Stray(key), _) => {
                 let is_revoked = !chronicle.roster.clients.contains(key);
                 senders.stray(*key, 0, scene.leader, scene.fabric);
                 return done_if(is_revoked || waited >= LOAD_TIME);
             }
-            (Step::SettleUnderLoad(bytes), _) => {
+            (ErrandStep::SettleUnderLoad(bytes), _) => {
                 let is_settled = governance.pending.is_empty();
                 if let Some(owner) = owners(scene).first().filter(|_| waited < LOAD_TIME) {
                     senders.stray(*owner, *bytes, None, scene.fabric);
                 }
                 return done_if(is_settled);
             }
-            (Step::Start(id), _) => return start(*id, scene),
-            (Step::NameOwner(id, number, owner), _) => {
+            (ErrandStep::Start(id), _) => return start(*id, scene),
+            (ErrandStep::NameOwner(id, number, owner), _) => {
                 return name_owner(*id, (*number, Signed::clone(owner)), waited, scene);
             }
-            (Step::Ready(id), _) => {
+            (ErrandStep::Ready(id), _) => {
                 let learner = chronicle.roster.learner(ReplicaId(*id));
-                let is_ready = learner.is_none_or(|it| it.stage != Stage::CatchingUp);
+                let is_ready = learner.is_none_or(|it| it.stage != LearnerStage::CatchingUp);
                 return done_if(is_ready || gives_up(*id, waited, scene));
             }
-            (Step::Settle, _) => return done_if(governance.pending.is_empty()),
-            (Step::Pause(length), _) => return done_if(waited >= *length),
+            (ErrandStep::Settle, _) => return done_if(governance.pending.is_empty()),
+            (ErrandStep::Pause(length), _) => return done_if(waited >= *length),
         };
         self.tickets =
             from.into_iter().map(|key| senders.submit(key, operations.clone())).collect();
-        Progress::Waits
+        ErrandProgress::Waits
     }
 }
 
 impl fmt::Display for Errand {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.steps.front() {
-            Some(Step::Ready(id)) => write!(out, "r{id} to be ready"),
-            Some(Step::NameOwner(id, ..)) => write!(out, "the owner notice of r{id}"),
-            Some(Step::Settle | Step::SettleUnderLoad(_)) => {
+            Some(ErrandStep::Ready(id)) => write!(out, "r{id} to be ready"),
+            Some(ErrandStep::NameOwner(id, ..)) => write!(out, "the owner notice of r{id}"),
+            Some(ErrandStep::Settle | ErrandStep::SettleUnderLoad(_)) => {
                 write!(out, "the pending changes to take effect")
             }
-            Some(Step::Pass) => write!(out, "a proposal to pass"),
+            Some(ErrandStep::Pass) => write!(out, "a proposal to pass"),
             Some(_) | None => write!(out, "a request to be executed"),
         }
     }
@@ -266,12 +274,12 @@ fn owners<E: Simulated>(scene: &Scene<'_, E>) -> Vec<ClientId> {
     chronicle.voters().iter().filter_map(|it| chronicle.governance.owner_of(it.id)).collect()
 }
 
-fn start<E: Simulated>(id: u16, scene: &mut Scene<'_, E>) -> Progress {
+fn start<E: Simulated>(id: u16, scene: &mut Scene<'_, E>) -> ErrandProgress {
     let members = scene.chronicle().roster.replicas();
     let home = &mut scene.nodes[usize::from(id)].home;
-    (home.standing, home.members) = (Standing::Serving, members);
+    (home.standing, home.members) = (OperatorStanding::Serving, members);
     scene.fabric.schedule(0, Event::Start { id });
-    Progress::Done
+    ErrandProgress::Done
 }
 
 fn name_owner<E: Simulated>(
@@ -279,7 +287,7 @@ fn name_owner<E: Simulated>(
     owner: (u64, Signed<Join>),
     waited: u64,
     scene: &mut Scene<'_, E>,
-) -> Progress {
+) -> ErrandProgress {
     let number = owner.0;
     scene.nodes[usize::from(id)].name_owner(scene.fabric, owner);
     let noted = scene.chronicle().roster.owner_notices.get(&ReplicaId(id));
@@ -292,6 +300,6 @@ fn gives_up<E: Simulated>(id: u16, waited: u64, scene: &Scene<'_, E>) -> bool {
     (node.traitor.is_some() || node.lost.is_some()) && waited >= FAULTY_WAIT
 }
 
-fn done_if(is_done: bool) -> Progress {
-    if is_done { Progress::Done } else { Progress::Waits }
+fn done_if(is_done: bool) -> ErrandProgress {
+    if is_done { ErrandProgress::Done } else { ErrandProgress::Waits }
 }

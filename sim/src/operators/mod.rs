@@ -12,7 +12,7 @@ pub(crate) mod sealer;
 mod senders;
 mod wishes;
 
-use self::errand::{Errand, Progress};
+use self::errand::{Errand, ErrandProgress};
 use self::senders::Senders;
 use crate::application::Agenda;
 use crate::engine::Simulated;
@@ -25,7 +25,7 @@ use crate::random::Random;
 use crate::wish::{Whom, Wish};
 use conclave_crypto::keys::SecretKey;
 use conclave_protocol::quorum::Faults;
-use conclave_protocol::roster::Stage;
+use conclave_protocol::roster::LearnerStage;
 use conclave_protocol::types::ReplicaId;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -109,7 +109,8 @@ impl Operators {
         }
         self.follow_agenda(scene);
         let (senders, random) = (&mut self.senders, &mut self.random);
-        self.errands.retain_mut(|errand| errand.advance(senders, random, scene) != Progress::Over);
+        self.errands
+            .retain_mut(|errand| errand.advance(senders, random, scene) != ErrandProgress::Over);
         self.senders.send(scene.fabric, &mut self.random);
     }
 
@@ -157,7 +158,7 @@ impl Operators {
             let whom = Whom::Replica(node.id);
             if let Some(learner) = chronicle.roster.learner(ReplicaId(node.id)) {
                 // With PBFT a ready learner is promoted without its help, and then rejoins.
-                let rejoins = learner.stage == Stage::Ready && !node.is_gone();
+                let rejoins = learner.stage == LearnerStage::Ready && !node.is_gone();
                 return (!rejoins).then_some(Wish::Remove(whom));
             }
             let is_new =

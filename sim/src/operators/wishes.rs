@@ -1,6 +1,6 @@
 //! The changes that operators want, and the steps that each takes.
 
-use super::errand::{Errand, Step};
+use super::errand::{Errand, ErrandStep};
 use super::{Operators, Scene, sealer};
 use crate::adversary::Traitor;
 use crate::engine::Simulated;
@@ -40,7 +40,7 @@ impl Operators {
             Wish::ObserveTwice => {
                 let mut steps = self.admission(Seating::Observer, None, scene)?;
                 steps.extend(self.admission(Seating::Observer, None, scene).into_iter().flatten());
-                steps.push(Step::Pause(300_000));
+                steps.push(ErrandStep::Pause(300_000));
                 steps
             }
             Wish::Remove(whom) => return self.removal(self.subject(whom, scene)?, scene),
@@ -91,7 +91,7 @@ impl Operators {
         seating: Seating,
         organization: Option<String>,
         scene: &mut Scene<'_, E>,
-    ) -> Option<Vec<Step>> {
+    ) -> Option<Vec<ErrandStep>> {
         let (id, attacks) = self.spares.pop_front()?;
         let leaver = if let Seating::Replacing(leaver) = seating { Some(leaver.0) } else { None };
         let f = scene.faults().of(self.fewest_voters(scene.chronicle())).f();
@@ -121,8 +121,8 @@ impl Operators {
             Motion::AddReplica { join, seating, concentrates: false }
         });
         // Some operators start their replica before it is admitted.
-        steps.insert(if self.random.chance(250) { 1 } else { 2 }, Step::Start(id));
-        steps.extend([Step::Ready(id), Step::Settle]);
+        steps.insert(if self.random.chance(250) { 1 } else { 2 }, ErrandStep::Start(id));
+        steps.extend([ErrandStep::Ready(id), ErrandStep::Settle]);
         Some(steps)
     }
 
@@ -134,7 +134,7 @@ impl Operators {
         // Three voters tolerate no liar, so each of their organizations has more than f.
         let concentrates = scene.chronicle().voters().len() <= 4;
         let mut steps = decide(Motion::RemoveReplica { replica: ReplicaId(id), concentrates });
-        steps.push(Step::Settle);
+        steps.push(ErrandStep::Settle);
         let mut errand = Errand::new(steps, scene.fabric.now);
         (errand.leaver, errand.shrinks_by) = (Some(id), Some(id));
         Some(errand)
@@ -162,27 +162,27 @@ impl Operators {
         &mut self,
         id: u16,
         scene: &mut Scene<'_, E>,
-    ) -> Option<Vec<Step>> {
+    ) -> Option<Vec<ErrandStep>> {
         let (owner, organization) = owner_and_organization(id, scene)?;
         let next = self.new_key();
         let key = Some(Join::sign(&next, &organization, None));
         scene.nodes[usize::from(id)].home.next_keys.push(next);
         let replica = ReplicaId(id);
         let change = Operation::ChangeReplica { replica, key, address: None, client_address: None };
-        Some(vec![Step::Send(owner, change.encode()), Step::Settle])
+        Some(vec![ErrandStep::Send(owner, change.encode()), ErrandStep::Settle])
     }
 
     /// Long addresses make a change larger than a batch may be. The limit of requests falls while large ones arrive.
-    fn small_requests<E: Simulated>(&mut self, scene: &Scene<'_, E>) -> Vec<Step> {
+    fn small_requests<E: Simulated>(&mut self, scene: &Scene<'_, E>) -> Vec<ErrandStep> {
         let far =
             scene.chronicle().voters().iter().take(if self.random.chance(300) { 5 } else { 0 });
         let moves = far.filter_map(|voter| relocation(voter.id.0, LONG_ADDRESS_BYTES, scene));
-        let mut steps: Vec<Step> = moves.flatten().collect();
+        let mut steps: Vec<ErrandStep> = moves.flatten().collect();
         steps.extend(set_limit("key_bytes_max", 256, 0));
         steps.extend(set_limit("value_bytes_max", 512, 0));
         steps
             .extend(decide(Motion::SetLimit { name: "request_bytes_max".to_owned(), value: 2048 }));
-        steps.push(Step::SettleUnderLoad(3_000));
+        steps.push(ErrandStep::SettleUnderLoad(3_000));
         steps.extend(set_limit("batch_bytes_max", 4096, 4096));
         steps.extend(set_limit("batch_bytes_max", 1 << 20, 8192));
         steps
@@ -190,12 +190,12 @@ impl Operators {
 
     /// An organization's owner adds an admin, which adds a writer and revokes it while it writes and has a lease. Then
     /// the writer is added again and its old requests are replayed, and the organization loses its prefix or leaves.
-    fn clients(&mut self) -> Vec<Step> {
+    fn clients(&mut self) -> Vec<ErrandStep> {
         let [owner, admin, writer, intruder] = [(); 4].map(|()| self.new_key());
         let name = format!("guest{}", self.keys_made);
         let add = |by: &SecretKey, key: &SecretKey, role, prefix: &str| {
             let (join, prefix) = (Join::sign(key, &name, None), prefix.into());
-            Step::Send(by.public(), Operation::AddClient { join, role, prefix }.encode())
+            ErrandStep::Send(by.public(), Operation::AddClient { join, role, prefix }.encode())
         };
         let put = |key: &str| Transaction::put(key, "guest").encode();
         let lease = LeaseId(1_000 + u64::from(self.keys_made));
@@ -206,26 +206,26 @@ impl Operators {
             add(&owner, &admin, Role::Admin, "g/a/"),
             add(&admin, &writer, Role::Writer, "g/a/w/"),
             add(&admin, &intruder, Role::Writer, "g/"),
-            Step::Send(writer.public(), read_between_writes("g/a/w/1")),
-            Step::Send(writer.public(), grant.encode()),
+            ErrandStep::Send(writer.public(), read_between_writes("g/a/w/1")),
+            ErrandStep::Send(writer.public(), grant.encode()),
         ]);
-        steps.extend((0..4).map(|_| Step::SendAside(writer.public(), put("g/a/w/2"))));
+        steps.extend((0..4).map(|_| ErrandStep::SendAside(writer.public(), put("g/a/w/2"))));
         steps.extend([
-            Step::SendAside(admin.public(), revoke.encode()),
-            Step::Stray(writer.public()),
-            Step::Pause(*self.random.pick(&[20_000, 500_000])),
-            Step::Send(admin.public(), Call::Lease(LeaseCall::Revoke(lease)).encode()),
-            Step::Send(owner.public(), Operation::ListClients { after: None }.encode()),
+            ErrandStep::SendAside(admin.public(), revoke.encode()),
+            ErrandStep::Stray(writer.public()),
+            ErrandStep::Pause(*self.random.pick(&[20_000, 500_000])),
+            ErrandStep::Send(admin.public(), Call::Lease(LeaseCall::Revoke(lease)).encode()),
+            ErrandStep::Send(owner.public(), Operation::ListClients { after: None }.encode()),
             add(&admin, &writer, Role::Writer, "g/a/w/"),
-            Step::Pause(20_000),
-            Step::Replay(writer.public(), 0),
-            Step::Pause(50_000),
-            Step::Replay(writer.public(), 1),
+            ErrandStep::Pause(20_000),
+            ErrandStep::Replay(writer.public(), 0),
+            ErrandStep::Pause(50_000),
+            ErrandStep::Replay(writer.public(), 1),
         ]);
-        steps.extend((0..4).map(|_| Step::SendAside(admin.public(), put("g/a/1"))));
+        steps.extend((0..4).map(|_| ErrandStep::SendAside(admin.public(), put("g/a/1"))));
         if self.random.chance(500) {
             let revoke = Operation::RemoveClient { key: admin.public(), with_added: true };
-            steps.push(Step::Send(owner.public(), revoke.encode()));
+            steps.push(ErrandStep::Send(owner.public(), revoke.encode()));
         }
         steps.extend(decide(if self.random.chance(500) {
             Motion::RemoveOrganization { name: name.clone() }
@@ -239,40 +239,47 @@ impl Operators {
 
     /// Each owner of a replica approves the same proposal and then hands over to the next, as a thief would. Then the
     /// replica names yet another owner, which is refused, and a proposal gives it its last.
-    fn new_owners<E: Simulated>(&mut self, id: u16, scene: &Scene<'_, E>) -> Option<Vec<Step>> {
+    fn new_owners<E: Simulated>(
+        &mut self,
+        id: u16,
+        scene: &Scene<'_, E>,
+    ) -> Option<Vec<ErrandStep>> {
         let (mut present, organization) = owner_and_organization(id, scene)?;
         let replica = ReplicaId(id);
         let mut number = scene.nodes[usize::from(id)].home.owner.as_ref()?.0;
         let last = Join::sign(&self.new_key(), &organization, None);
         let motion = Motion::SetOwner { replica, owner: last };
-        let mut steps = vec![Step::Propose(Box::new(motion), Vec::new())];
+        let mut steps = vec![ErrandStep::Propose(Box::new(motion), Vec::new())];
         for confirm in [true, false] {
             let join = Join::sign(&self.new_key(), &organization, None);
             let owner = join.value.key;
             number += 1;
             steps.extend([
-                Step::Approve(id),
-                Step::NameOwner(id, number, Box::new(join)),
-                Step::Send(present, Operation::DecideOwner { replica, owner, confirm }.encode()),
+                ErrandStep::Approve(id),
+                ErrandStep::NameOwner(id, number, Box::new(join)),
+                ErrandStep::Send(
+                    present,
+                    Operation::DecideOwner { replica, owner, confirm }.encode(),
+                ),
             ]);
             present = owner;
         }
-        steps.push(if self.random.chance(500) { Step::Pass } else { Step::Withdraw });
+        steps.push(if self.random.chance(500) { ErrandStep::Pass } else { ErrandStep::Withdraw });
         Some(steps)
     }
 }
 
 /// The steps by which a motion passes.
-pub(super) fn decide(motion: Motion) -> Vec<Step> {
-    vec![Step::Propose(Box::new(motion), Vec::new()), Step::Pass]
+pub(super) fn decide(motion: Motion) -> Vec<ErrandStep> {
+    vec![ErrandStep::Propose(Box::new(motion), Vec::new()), ErrandStep::Pass]
 }
 
 /// An owner reads all that governance knows and names a client. Then the owners compact the store and recover keys into it, some of
 /// which lie under prefixes that may be closed.
-fn upkeep<E: Simulated>(scene: &Scene<'_, E>) -> Option<Vec<Step>> {
+fn upkeep<E: Simulated>(scene: &Scene<'_, E>) -> Option<Vec<ErrandStep>> {
     let ((owner, organization), client) =
         (owner_and_organization(0, scene)?, keys::client(0).public());
-    let send = |operation: Operation| Step::Send(owner, operation.encode());
+    let send = |operation: Operation| ErrandStep::Send(owner, operation.encode());
     let row = |prefix| (format!("{prefix}recovered").into_bytes().into(), b"1".to_vec().into());
     let part = RecoveryPart {
         rows: [application::EVENTS, "k/", sealer::PREFIX].map(row).into(),
@@ -298,18 +305,22 @@ fn upkeep<E: Simulated>(scene: &Scene<'_, E>) -> Option<Vec<Step>> {
         extended::Operation::ListProposals,
         extended::Operation::ListEventPrefixes,
     ];
-    steps.extend(reads.map(|it| Step::Send(owner, it.encode())));
-    let compaction = Step::Propose(Box::new(Motion::Compact { revision: 2 }), Vec::new());
-    steps.extend([compaction, Step::ReadEvidence, Step::Pass]);
+    steps.extend(reads.map(|it| ErrandStep::Send(owner, it.encode())));
+    let compaction = ErrandStep::Propose(Box::new(Motion::Compact { revision: 2 }), Vec::new());
+    steps.extend([compaction, ErrandStep::ReadEvidence, ErrandStep::Pass]);
     steps.extend(decide(Motion::Recover { state: part.digest(), keys: part.rows.len() as u64 }));
     steps.push(send(Operation::Recover(part)));
     Some(steps)
 }
 
 /// The steps by which a limit changes, with so many bytes of evidence in the proposal.
-pub(super) fn set_limit(name: &str, value: u64, evidence: usize) -> Vec<Step> {
+pub(super) fn set_limit(name: &str, value: u64, evidence: usize) -> Vec<ErrandStep> {
     let motion = Motion::SetLimit { name: name.to_owned(), value };
-    vec![Step::Propose(Box::new(motion), vec![0; evidence]), Step::Pass, Step::Settle]
+    vec![
+        ErrandStep::Propose(Box::new(motion), vec![0; evidence]),
+        ErrandStep::Pass,
+        ErrandStep::Settle,
+    ]
 }
 
 /// The join file of a new replica.
@@ -321,12 +332,16 @@ pub(super) fn join_replica(id: u16, key: &SecretKey, organization: &str) -> Sign
 }
 
 /// The steps by which a replica gets new addresses of at least so many bytes.
-fn relocation<E: Simulated>(id: u16, bytes: usize, scene: &Scene<'_, E>) -> Option<Vec<Step>> {
+fn relocation<E: Simulated>(
+    id: u16,
+    bytes: usize,
+    scene: &Scene<'_, E>,
+) -> Option<Vec<ErrandStep>> {
     let (owner, _) = owner_and_organization(id, scene)?;
     let address = |port| Some(format!("host{:0bytes$}:{port}", scene.fabric.now));
     let (replica, address, client_address) = (ReplicaId(id), address(7000), address(8000));
     let change = Operation::ChangeReplica { replica, key: None, address, client_address };
-    Some(vec![Step::Send(owner, change.encode()), Step::Settle])
+    Some(vec![ErrandStep::Send(owner, change.encode()), ErrandStep::Settle])
 }
 
 /// A transaction whose read is of a revision that the key keeps after the next write.

@@ -6,7 +6,7 @@
 use super::draw::{Draw, Drawn};
 use crate::application::PREFIX;
 use conclave_application::Input;
-use conclave_protocol::applications::{Build, Deploy, Inquiry, Kind, Request};
+use conclave_protocol::applications::{Build, Deploy, Inquiry, Request, RequestKind};
 use conclave_protocol::governance::{Motion, Operation, SETUP_BYTES_MAX, extended};
 
 /// The name and the prefix of the application that is never deployed.
@@ -18,7 +18,7 @@ impl Draw<'_> {
         if self.random.chance(300) {
             application += &format!("#{}-{}", self.ledger.now.0, self.random.below(3));
         }
-        let kind = self.pick(&[Kind::Call, Kind::Call, Kind::Query]);
+        let kind = self.pick(&[RequestKind::Call, RequestKind::Call, RequestKind::Query]);
         (self.client().key, Request { kind, application: &application, json }.encode())
     }
 

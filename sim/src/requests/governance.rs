@@ -8,7 +8,7 @@ use conclave_crypto::signature::Signed;
 use conclave_protocol::governance::extended::{self, LimitedClient};
 use conclave_protocol::governance::{FirstKeys, Motion, Notice, Operation, RecoveryPart, Seating};
 use conclave_protocol::membership::Member;
-use conclave_protocol::message::{BlockHeader, Change};
+use conclave_protocol::message::{BatchChange, BlockHeader};
 use conclave_protocol::version::{ClusterVersion, Consent, LeftBehind, Switch};
 
 /// The limits that owners propose. None is below that of the genesis, by which the application's model runs.
@@ -26,7 +26,7 @@ const LIMITS: [(&str, u64); 9] = [
 
 impl Draw<'_> {
     /// The change that the leader orders next, if any. It may be one that nobody has decided.
-    pub(super) fn change(&mut self) -> Option<Change> {
+    pub(super) fn change(&mut self) -> Option<BatchChange> {
         let (ledger, present) = (self.ledger, self.ledger.roster.configuration.version);
         if present < ClusterVersion::NEWEST
             && self.random.chance(if present == ClusterVersion::FIRST { 100 } else { 8 })
@@ -39,7 +39,7 @@ impl Draw<'_> {
                     Consent { replica: it.id, version, leaves_behind: LeftBehind::Anybody };
                 Signed::sign(consent, &keys::secret_of(&it.key), &ledger.cluster)
             };
-            return Some(Change::Version(Switch {
+            return Some(BatchChange::Version(Switch {
                 version,
                 consents: self.voters().iter().map(consent).collect(),
             }));
@@ -51,7 +51,7 @@ impl Draw<'_> {
             1 => next.members[0].address.push('0'),
             _ => {}
         }
-        Some(Change::Configure(next))
+        Some(BatchChange::Configure(next))
     }
 
     /// The requests without which few motions would pass: a voter names its first owner, or most owners vote.

@@ -18,8 +18,8 @@ use conclave_protocol::applications::{self, Failure, Inquiry};
 use conclave_protocol::decision::Committed;
 use conclave_protocol::governance::{self, Denial};
 use conclave_protocol::membership::Genesis;
-use conclave_protocol::message::{Batch, BlockHeader, Change, SignedRequest};
-use conclave_protocol::outcome::{Found, Outcome};
+use conclave_protocol::message::{Batch, BatchChange, BlockHeader, SignedRequest};
+use conclave_protocol::outcome::{Outcome, ReadOutcome};
 use conclave_protocol::roster::Roster;
 use conclave_protocol::tagged;
 use conclave_protocol::types::{ClientId, ReplicaId, Timestamp};
@@ -100,7 +100,7 @@ impl Ledger {
 
     pub(super) fn execute(
         &mut self,
-        change: Option<Change>,
+        change: Option<BatchChange>,
         requests: Vec<Arc<SignedRequest>>,
     ) -> Executed {
         let read = match &requests[..] {
@@ -133,9 +133,9 @@ impl Ledger {
         self.see(&Fact::Advised { sender, inquiry, found });
     }
 
-    pub(super) fn outcome(mut self) -> world::Outcome {
+    pub(super) fn outcome(mut self) -> world::RunOutcome {
         self.trace.flush();
-        world::Outcome {
+        world::RunOutcome {
             violation: self.checks.violation().cloned(),
             hash: self.trace.hash(),
             marks: simulation::take_marks(),
@@ -152,7 +152,7 @@ impl Ledger {
         }
     }
 
-    fn read(&self, sender: ClientId, operations: &[u8]) -> Found {
+    fn read(&self, sender: ClientId, operations: &[u8]) -> ReadOutcome {
         self.executor.read(&sender, operations).expect("memory can be read")
     }
 
@@ -205,17 +205,17 @@ impl Ledger {
     }
 
     /// Compares a read with the same request in the next block.
-    fn judge_read(&mut self, read: &Found, is_sender_known: bool, ordered: &Outcome) {
+    fn judge_read(&mut self, read: &ReadOutcome, is_sender_known: bool, ordered: &Outcome) {
         let what = match (read, ordered) {
-            (Found::State(read), Outcome::Executed(ordered))
+            (ReadOutcome::State(read), Outcome::Executed(ordered))
                 if read.answer != *ordered && !is_of_full_block(ordered) =>
             {
                 format!("a read finds {}", describe_result(&read.answer))
             }
-            (Found::State(read), _) if !is_sender_known => {
+            (ReadOutcome::State(read), _) if !is_sender_known => {
                 format!("an unknown key reads {}", describe_result(&read.answer))
             }
-            (Found::Elsewhere { .. }, Outcome::Executed(_)) => {
+            (ReadOutcome::Elsewhere { .. }, Outcome::Executed(_)) => {
                 "a registered key's read is turned away".to_owned()
             }
             _ => return,

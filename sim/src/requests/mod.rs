@@ -32,7 +32,7 @@ use self::sessions::Sessions;
 use crate::application::Workload;
 use crate::keys;
 use crate::random::Random;
-use crate::world::Outcome;
+use crate::world::RunOutcome;
 use conclave_protocol::governance::DAY_MS;
 use conclave_protocol::membership::{Genesis, Limits};
 use conclave_protocol::protocols::EngineKind;
@@ -42,7 +42,7 @@ use std::io::Write;
 const BLOCKS: u64 = 600;
 
 /// Runs a seed, and writes each request with its result. The protocol only decides whether replicas may lie.
-pub(crate) fn play(seed: u64, protocol: EngineKind, trace: Option<Box<dyn Write>>) -> Outcome {
+pub(crate) fn play(seed: u64, protocol: EngineKind, trace: Option<Box<dyn Write>>) -> RunOutcome {
     let mut random = Random::new(seed);
     let workload =
         Workload::named(random.pick::<&str>(&["probe", "module"])).expect("our own name");

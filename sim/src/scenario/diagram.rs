@@ -513,18 +513,18 @@ fn joined(rows: Vec<(u64, Row)>, of_several: bool) -> Vec<(u64, Row)> {
 }
 
 /// A writer for the trace, which passes its lines on to the diagram.
-pub(super) struct Lines {
+pub(super) struct DiagramWriter {
     diagram: Arc<Mutex<Diagram>>,
     rest: Vec<u8>,
 }
 
-impl Lines {
+impl DiagramWriter {
     pub(super) fn new(diagram: Arc<Mutex<Diagram>>) -> Self {
         Self { diagram, rest: Vec::new() }
     }
 }
 
-impl io::Write for Lines {
+impl io::Write for DiagramWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.rest.extend_from_slice(bytes);
         while let Some(end) = self.rest.iter().position(|byte| *byte == b'\n') {

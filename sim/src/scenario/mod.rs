@@ -15,7 +15,7 @@ mod tendermint;
 
 pub use self::diagram::Election;
 
-use self::diagram::{Diagram, Lines};
+use self::diagram::{Diagram, DiagramWriter};
 use self::script::{Script, Step};
 use super::client::{Habit, Load};
 use super::fabric::Conditions;
@@ -195,7 +195,7 @@ fn play_with<E: HasStories>(
     }
     let heard = Arc::clone(&drawn);
     world.fabric.listener = Some(Box::new(move |passing| heard.lock().pass(passing)));
-    world.fabric.trace.write_to(Box::new(Lines::new(Arc::clone(&drawn))));
+    world.fabric.trace.write_to(Box::new(DiagramWriter::new(Arc::clone(&drawn))));
     world.run();
     let violation = world.outcome().violation.map(|it| it.property);
     // The trace's last lines are written when it ends.

@@ -25,7 +25,7 @@ pub enum Which {
 
 /// The result of a hunt.
 #[derive(Clone, Debug, Default)]
-pub struct Found {
+pub struct TwinsHuntResult {
     /// Scenarios run.
     pub run: u64,
     /// Scenarios that were run a second time, to compare the hashes.
@@ -42,7 +42,7 @@ pub struct Found {
     pub findings: Vec<(Scenario, Violation)>,
 }
 
-impl Found {
+impl TwinsHuntResult {
     fn add(&mut self, other: Self) {
         self.run += other.run;
         self.repeated += other.repeated;
@@ -81,13 +81,13 @@ pub fn hunt(
     which: Which,
     jobs: usize,
     progress: &(dyn Fn(u64, u64) + Sync),
-) -> Found {
+) -> TwinsHuntResult {
     let count = match which {
         Which::All => space.listed(),
         Which::Sample { count, .. } => count,
     };
     let next = AtomicU64::new(0);
-    let found = Mutex::new(Found::default());
+    let found = Mutex::new(TwinsHuntResult::default());
     std::thread::scope(|scope| {
         for _ in 0..jobs.max(1) {
             scope.spawn(|| {
@@ -96,7 +96,7 @@ pub fn hunt(
                     if mine >= count {
                         return;
                     }
-                    let mut part = Found::default();
+                    let mut part = TwinsHuntResult::default();
                     for number in mine..count.min(mine + 100) {
                         match scenario(space, which, number) {
                             Some(scenario) => part.play(protocol, scenario),

@@ -74,7 +74,7 @@ const TENDERMINT_TIMEOUT_MS: u64 = 60;
 
 /// The result of a scenario.
 #[derive(Clone, Debug)]
-pub struct Outcome {
+pub struct TwinsOutcome {
     /// The first property that did not hold.
     pub violation: Option<Violation>,
     /// The hash of everything that happened.
@@ -90,7 +90,11 @@ pub struct Outcome {
 /// # Panics
 /// If the protocol tolerates no liars.
 #[must_use]
-pub fn play(protocol: EngineKind, scenario: &Scenario, trace: Option<Box<dyn Write>>) -> Outcome {
+pub fn play(
+    protocol: EngineKind,
+    scenario: &Scenario,
+    trace: Option<Box<dyn Write>>,
+) -> TwinsOutcome {
     match protocol {
         EngineKind::Pbft => play_with::<Pbft>(scenario, trace),
         EngineKind::Tendermint => play_with::<Tendermint>(scenario, trace),
@@ -98,11 +102,11 @@ pub fn play(protocol: EngineKind, scenario: &Scenario, trace: Option<Box<dyn Wri
     }
 }
 
-fn play_with<E: Simulated>(scenario: &Scenario, trace: Option<Box<dyn Write>>) -> Outcome {
+fn play_with<E: Simulated>(scenario: &Scenario, trace: Option<Box<dyn Write>>) -> TwinsOutcome {
     simulation::simulate_cryptography(true);
     let _ = simulation::take_marks();
     let played = run::quietly(|| {
-        let mut stage = Stage::<E>::new(scenario);
+        let mut stage = TwinsStage::<E>::new(scenario);
         if let Some(trace) = trace {
             stage.trace_to(trace);
         }
@@ -110,7 +114,7 @@ fn play_with<E: Simulated>(scenario: &Scenario, trace: Option<Box<dyn Write>>) -
         stage.outcome()
     });
     simulation::simulate_cryptography(false);
-    played.unwrap_or_else(|violation| Outcome {
+    played.unwrap_or_else(|violation| TwinsOutcome {
         violation: Some(violation),
         hash: 0,
         height: 0,
@@ -126,18 +130,18 @@ struct Process<E: Simulated> {
 }
 
 /// A COMMIT under way between two rounds.
-struct Held {
+struct HeldCommit {
     from: usize,
     to: u16,
     bytes: Frame,
 }
 
-struct Stage<E: Simulated> {
+struct TwinsStage<E: Simulated> {
     twins: u16,
     processes: Vec<Process<E>>,
     /// The checks. They are lent to the fabric of the process that acts.
     checks: Checks,
-    held: Vec<Held>,
+    held: Vec<HeldCommit>,
     /// Whether COMMITs wait for the next round.
     holds: bool,
     genesis: Arc<Genesis>,
@@ -159,7 +163,7 @@ fn genesis(protocol: EngineKind, scenario: &Scenario) -> Genesis {
     genesis
 }
 
-impl<E: Simulated> Stage<E> {
+impl<E: Simulated> TwinsStage<E> {
     fn new(scenario: &Scenario) -> Self {
         let Scenario { n, twins, .. } = *scenario;
         let genesis = Arc::new(genesis(E::PROTOCOL, scenario));
@@ -237,7 +241,7 @@ impl<E: Simulated> Stage<E> {
                 });
             }
         }
-        for Held { from, to, bytes } in std::mem::take(&mut self.held) {
+        for HeldCommit { from, to, bytes } in std::mem::take(&mut self.held) {
             self.pass(from, to, false, &bytes, now);
         }
         for (one, other) in self.pairs() {
@@ -315,7 +319,7 @@ impl<E: Simulated> Stage<E> {
         match event {
             Event::Peer { to, bulk, bytes, .. } => {
                 if self.holds && !bulk && bytes.starts_with(&Votes::Commit.tag()) {
-                    return self.held.push(Held { from: at, to, bytes });
+                    return self.held.push(HeldCommit { from: at, to, bytes });
                 }
                 self.pass(at, to, bulk, &bytes, now);
             }
@@ -378,7 +382,7 @@ impl<E: Simulated> Stage<E> {
         let shared = Rc::new(RefCell::new(trace));
         for (index, process) in self.processes.iter_mut().enumerate() {
             let to = Rc::clone(&shared);
-            process.fabric.trace.write_to(Box::new(Lines { process: index, to }));
+            process.fabric.trace.write_to(Box::new(LabelledWriter { process: index, to }));
         }
         self.trace = Some(shared);
     }
@@ -391,13 +395,13 @@ impl<E: Simulated> Stage<E> {
         }
     }
 
-    fn outcome(&self) -> Outcome {
+    fn outcome(&self) -> TwinsOutcome {
         let mut hash = 0u128;
         let correct = || self.processes.iter().filter(|it| it.node.id >= self.twins);
         for process in &self.processes {
             hash = hash.rotate_left(7) ^ process.fabric.trace.hash();
         }
-        Outcome {
+        TwinsOutcome {
             violation: self.checks.violation().cloned(),
             hash,
             height: correct().filter_map(|it| it.node.height()).map(|it| it.0).max().unwrap_or(0),
@@ -407,12 +411,12 @@ impl<E: Simulated> Stage<E> {
 }
 
 /// A writer that puts the number of the process before each line.
-struct Lines {
+struct LabelledWriter {
     process: usize,
     to: Shared,
 }
 
-impl Write for Lines {
+impl Write for LabelledWriter {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         let mut to = self.to.borrow_mut();
         for line in String::from_utf8_lossy(bytes).lines() {

@@ -9,7 +9,7 @@ use super::World;
 use crate::check::raft::Log;
 use crate::engine::Simulated;
 use crate::node::Node;
-use crate::node::home::Standing;
+use crate::node::home::OperatorStanding;
 use conclave_crypto::reached;
 use conclave_engines::raft::{Adopted, Raft};
 use conclave_protocol::commit_proof::verify_proof;
@@ -77,7 +77,7 @@ impl<E: Simulated> World<E> {
     /// The journal that all these replicas get; `None` if the command refuses it because of its members, or no journal is left.
     fn adopted_by(&self, victims: &[u16]) -> Option<Adopted> {
         let has_pack =
-            |node: &&Node<E>| node.lost.is_none() && node.home.standing != Standing::Spare;
+            |node: &&Node<E>| node.lost.is_none() && node.home.standing != OperatorStanding::Spare;
         let pack = |node: &Node<E>| Some((ReplicaId(node.id), node.journal.read(0).ok()?));
         let (packed, journals): (Vec<_>, Vec<_>) =
             self.nodes.iter().filter(has_pack).filter_map(pack).unzip();

@@ -19,7 +19,7 @@ use conclave_consensus::server::browse_server::BrowseServer;
 use conclave_crypto::reached;
 use conclave_crypto::signature::Signature;
 use conclave_protocol::epoch_chain::{EpochChain, EpochLink};
-use conclave_protocol::frames::browse_wire::{Entry, Query, Reply};
+use conclave_protocol::frames::browse_wire::{BlockEntry, Query, Reply};
 use conclave_protocol::membership::{Genesis, Member};
 use conclave_protocol::message::BlockHeader;
 use conclave_protocol::receipt::Receipt;
@@ -269,7 +269,7 @@ impl<E: Simulated> Node<E> {
         let query = Query::Block { from: RequestPosition { height, index: 0 }, limit: 64 };
         let Reply::Block { entries, .. } = self.browse(&query)? else { return None };
         let at = (height.0 as usize + turn).checked_rem(entries.len())?;
-        let Entry { request, result, path, .. } = entries.into_iter().nth(at)?;
+        let BlockEntry { request, result, path, .. } = entries.into_iter().nth(at)?;
         let header = self.linked_header(height)?;
         Some(Receipt {
             request,

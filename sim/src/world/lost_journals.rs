@@ -11,7 +11,7 @@ use crate::check::Fact;
 use crate::disk::{JournalDisk, LedgerDisk};
 use crate::engine::Simulated;
 use crate::fault::Fault;
-use crate::node::home::Standing;
+use crate::node::home::OperatorStanding;
 use crate::node::{ExecutionCost, Loss, Node};
 use crate::plan::lost_journals::LossPlan;
 use crate::random::Random;
@@ -43,7 +43,7 @@ type OldDisks = (JournalDisk, LedgerDisk);
 
 /// The course of the loss.
 pub(super) struct LostJournals {
-    stage: Stage,
+    stage: JournalLossStage,
     /// When the stage next has something to do, microseconds.
     due: u64,
     random: Random,
@@ -59,7 +59,7 @@ enum Aftermath {
     Begun(BTreeMap<u16, OldDisks>),
 }
 
-enum Stage {
+enum JournalLossStage {
     Before,
     /// These replicas are about to lose their journals.
     Aiming(Vec<u16>),
@@ -83,25 +83,25 @@ impl LostJournals {
         } else {
             Aftermath::None
         };
-        Self { stage: Stage::Before, due: at, random, aftermath }
+        Self { stage: JournalLossStage::Before, due: at, random, aftermath }
     }
 
     /// From when on the cluster owes its clients replies; `None` if not yet.
     pub(super) fn over_at(&self) -> Option<u64> {
-        if let Stage::Over(at) = self.stage { Some(at) } else { None }
+        if let JournalLossStage::Over(at) = self.stage { Some(at) } else { None }
     }
 
     pub(super) fn is_abandoned(&self) -> bool {
-        matches!(self.stage, Stage::Abandoned)
+        matches!(self.stage, JournalLossStage::Abandoned)
     }
 
     /// Whether other faults may destroy data now.
     pub(super) fn allows_losses(&self) -> bool {
-        matches!(self.stage, Stage::Before | Stage::Over(_))
+        matches!(self.stage, JournalLossStage::Before | JournalLossStage::Over(_))
     }
 
     pub(super) fn keeps_down(&self, id: u16) -> bool {
-        matches!(&self.stage, Stage::Lost { absent, .. } if absent.contains(&id))
+        matches!(&self.stage, JournalLossStage::Lost { absent, .. } if absent.contains(&id))
     }
 }
 
@@ -109,40 +109,45 @@ impl<E: Simulated> World<E> {
     /// Advances the loss after an event.
     pub(super) fn lose_journals(&mut self) {
         let now = self.fabric.now;
-        let Some(LostJournals { stage, due, mut random, mut aftermath }) =
-            self.lost_journals.take_if(|it| now >= it.due || matches!(it.stage, Stage::Aiming(_)))
+        let Some(LostJournals { stage, due, mut random, mut aftermath }) = self
+            .lost_journals
+            .take_if(|it| now >= it.due || matches!(it.stage, JournalLossStage::Aiming(_)))
         else {
             return;
         };
         let (stage, due) = match stage {
-            Stage::Before => (
-                Stage::Aiming(self.choose_victims(&aftermath, &mut random)),
+            JournalLossStage::Before => (
+                JournalLossStage::Aiming(self.choose_victims(&aftermath, &mut random)),
                 now + random.below(AIMING),
             ),
-            Stage::Aiming(victims) if victims.is_empty() => (Stage::Over(0), u64::MAX),
-            Stage::Aiming(victims) if self.is_moment_to_lose(&victims, now >= due) => {
+            JournalLossStage::Aiming(victims) if victims.is_empty() => {
+                (JournalLossStage::Over(0), u64::MAX)
+            }
+            JournalLossStage::Aiming(victims) if self.is_moment_to_lose(&victims, now >= due) => {
                 self.lose(&victims, &mut aftermath, &mut random);
                 let stage = if E::PROTOCOL.rejoins() {
                     self.begin_rejoining(victims, &mut random)
                 } else if self.adopt(&victims) {
-                    Stage::Over(now)
+                    JournalLossStage::Over(now)
                 } else {
                     self.abandon()
                 };
                 (stage, now + TURN)
             }
-            Stage::Aiming(_) if now >= due + 10 * AIMING => {
+            JournalLossStage::Aiming(_) if now >= due + 10 * AIMING => {
                 let has_lost = matches!(aftermath, Aftermath::Begun(_));
-                (Stage::Over(if has_lost { now } else { 0 }), u64::MAX)
+                (JournalLossStage::Over(if has_lost { now } else { 0 }), u64::MAX)
             }
-            Stage::Aiming(_) => (stage, due),
-            Stage::Lost { absent, count } => (self.operate(absent, count, &mut random), now + TURN),
-            Stage::Over(_) | Stage::Abandoned => (stage, u64::MAX),
+            JournalLossStage::Aiming(_) => (stage, due),
+            JournalLossStage::Lost { absent, count } => {
+                (self.operate(absent, count, &mut random), now + TURN)
+            }
+            JournalLossStage::Over(_) | JournalLossStage::Abandoned => (stage, u64::MAX),
         };
         let (stage, due) = match (stage, &mut aftermath) {
-            (Stage::Over(1..), Aftermath::Planned(disks)) => {
+            (JournalLossStage::Over(1..), Aftermath::Planned(disks)) => {
                 aftermath = Aftermath::Begun(disks.take().unwrap_or_default());
-                (Stage::Before, now + random.below(AIMING))
+                (JournalLossStage::Before, now + random.below(AIMING))
             }
             (stage, _) => (stage, due),
         };
@@ -236,10 +241,10 @@ impl<E: Simulated> World<E> {
         self.strike(Fault::Mend);
     }
 
-    fn begin_rejoining(&self, mut victims: Vec<u16>, random: &mut Random) -> Stage {
+    fn begin_rejoining(&self, mut victims: Vec<u16>, random: &mut Random) -> JournalLossStage {
         let (count, (n, quorum)) = ((victims.len(), self.fabric.now), self.voters_and_quorum());
         victims.truncate(if random.chance(500) { n - quorum } else { 0 });
-        Stage::Lost { absent: victims, count }
+        JournalLossStage::Lost { absent: victims, count }
     }
 
     /// Lets a replica that is down start from the disks that it has lost before, as if nothing had happened.
@@ -271,7 +276,12 @@ impl<E: Simulated> World<E> {
     }
 
     /// One turn of the operators.
-    fn operate(&mut self, mut absent: Vec<u16>, count: (usize, u64), random: &mut Random) -> Stage {
+    fn operate(
+        &mut self,
+        mut absent: Vec<u16>,
+        count: (usize, u64),
+        random: &mut Random,
+    ) -> JournalLossStage {
         let (now, (n, quorum)) = (self.fabric.now, self.voters_and_quorum());
         self.watch_old_disks();
         // A crash can undo a Rejoin that was not durable yet.
@@ -297,7 +307,7 @@ impl<E: Simulated> World<E> {
         {
             reached!("all replicas have rejoined after too many lost journals");
             self.learned_ms = self.learned_timeout_ms();
-            return Stage::Over(now);
+            return JournalLossStage::Over(now);
         }
         if lost.len() >= quorum || (has_liars && waited > BLOCKED) {
             return self.abandon();
@@ -311,12 +321,12 @@ impl<E: Simulated> World<E> {
         for id in 0..self.fabric.n {
             self.order_echo(id, random);
         }
-        Stage::Lost { absent, count }
+        JournalLossStage::Lost { absent, count }
     }
 
-    fn abandon(&mut self) -> Stage {
+    fn abandon(&mut self) -> JournalLossStage {
         self.done = true;
-        Stage::Abandoned
+        JournalLossStage::Abandoned
     }
 
     /// Gives a rejoining replica the list of the lost voters in its epoch, or now and then one that leaves too few survivors.
@@ -330,7 +340,7 @@ impl<E: Simulated> World<E> {
         let voters = &process.decode_context.membership;
         let (mut lost, survivors): (Vec<ReplicaId>, Vec<_>) = voters.ids().partition(|it| {
             let voter = &self.nodes[usize::from(it.0)];
-            voter.lacks_journal() || voter.home.standing == Standing::Retired
+            voter.lacks_journal() || voter.home.standing == OperatorStanding::Retired
         });
         let is_wrong = random.chance(300);
         if is_wrong {

@@ -8,7 +8,7 @@ use crate::fabric::Event;
 use crate::fault::Fault;
 use crate::keys;
 use crate::node::Node;
-use crate::node::home::Standing;
+use crate::node::home::OperatorStanding;
 use crate::operators::{Operators, Scene};
 use crate::plan::members::{MemberPlan, Upgrade};
 use crate::random::Random;
@@ -67,7 +67,7 @@ impl<E: Simulated> World<E> {
         for id in 0..self.fabric.n {
             let home = &mut self.nodes[usize::from(id)].home;
             if id >= n {
-                home.standing = Standing::Spare;
+                home.standing = OperatorStanding::Spare;
             } else if plan.stale_files {
                 home.members.clone_from(&founders);
             }
@@ -206,7 +206,7 @@ impl<E: Simulated> World<E> {
 
     /// Turns a fault that was drawn for a replica which does not run towards one that does.
     pub(super) fn aim(&self, fault: &mut Fault) {
-        let serves = |node: &&Node<E>| node.home.standing == Standing::Serving;
+        let serves = |node: &&Node<E>| node.home.standing == OperatorStanding::Serving;
         let serving: Vec<u16> = self.nodes.iter().filter(serves).map(|node| node.id).collect();
         if let Some(id) = fault.replica_mut()
             && !serving.contains(id)
@@ -281,7 +281,7 @@ impl<E: Simulated> World<E> {
         if !is_removed || node.traitor.is_some() {
             return;
         }
-        node.home.standing = Standing::Retired;
+        node.home.standing = OperatorStanding::Retired;
         let now = self.fabric.now;
         self.fabric.trace.line(now, format_args!("r{id} exits"));
         if self.fabric.chronicle.replica(id).is_some() || !self.fabric.chronicle.is_former(id) {
@@ -379,7 +379,7 @@ impl<E: Simulated> World<E> {
             (&self.nodes[usize::from(id)], self.nodes[usize::from(peer)].home.key.public());
         let peers = self.changing.iter().flat_map(|it| &it.peers[usize::from(id)]);
         let knows = peers.chain(&node.home.members).any(|it| it.id.0 == peer && it.key == key);
-        node.home.standing == Standing::Serving
+        node.home.standing == OperatorStanding::Serving
             && !node.is_gone()
             && (node.traitor.is_some() || knows)
     }

@@ -36,7 +36,7 @@ use super::engine::Simulated;
 use super::fabric::{Conditions, Event, Fabric};
 use super::history::History;
 use super::keys;
-use super::node::{Ended, Loss, Node};
+use super::node::{ExitReason, Loss, Node};
 use super::plan::{Plan, RECONNECT};
 use super::random::Random;
 use super::story::{HasStories, Next, Story};
@@ -45,7 +45,7 @@ use crate::client::coordination;
 use crate::fabric::backups::Backups;
 use crate::fault::Fault;
 use crate::node::ExecutionCost;
-use crate::node::home::Standing;
+use crate::node::home::OperatorStanding;
 use crate::plan::Unequal;
 use crate::trace::Trace;
 use conclave_crypto::simulation;
@@ -89,7 +89,7 @@ const TRAITOR_TICK: u64 = 10_000;
 
 /// The result of a run.
 #[derive(Clone, Debug)]
-pub struct Outcome {
+pub struct RunOutcome {
     /// The first property that did not hold.
     pub violation: Option<Violation>,
     /// The hash of everything that happened.
@@ -485,15 +485,15 @@ impl<E: Simulated> World<E> {
         let now = self.fabric.now;
         self.fabric.trace.line(now, format_args!("r{id} ended: {ended:?}"));
         let after = match &ended {
-            Ended::RolledBack(_) => 1_000,
-            Ended::Power | Ended::Disk(_) => self.fabric.random.between(1, 300) * 1000,
+            ExitReason::RolledBack(_) => 1_000,
+            ExitReason::Power | ExitReason::Disk(_) => self.fabric.random.between(1, 300) * 1000,
             // A service manager starts it again and again, until its operator has consented.
-            Ended::LeftBehind => 200_000,
+            ExitReason::LeftBehind => 200_000,
             // A halted replica waits for its operators. For a correct replica this is a violation.
-            Ended::Halted(_) | Ended::Failed(_) => self.end,
+            ExitReason::Halted(_) | ExitReason::Failed(_) => self.end,
         };
         self.crash(id);
-        if let Ended::RolledBack(_) = ended {
+        if let ExitReason::RolledBack(_) = ended {
             let node = &mut self.nodes[usize::from(id)];
             node.journal.lose();
             if !node.is_faulty() {
@@ -532,14 +532,14 @@ impl<E: Simulated> World<E> {
     fn start(&mut self, id: u16) {
         let node = &mut self.nodes[usize::from(id)];
         if node.is_up()
-            || node.home.standing != Standing::Serving
+            || node.home.standing != OperatorStanding::Serving
             || self.lost_journals.as_ref().is_some_and(|it| it.keeps_down(id))
         {
             return;
         }
         let trusted = node.is_faulty() && !std::mem::take(&mut node.must_keep_journal);
         if !node.start(&mut self.fabric) {
-            if let Some(Ended::Failed(error)) = &node.last_end
+            if let Some(ExitReason::Failed(error)) = &node.last_end
                 && node.traitor.is_none()
             {
                 let what = format!("r{id} does not start: {}", error.reason);
@@ -835,9 +835,9 @@ impl<E: Simulated> World<E> {
 
     /// The result of the run.
     #[must_use]
-    pub fn outcome(&self) -> Outcome {
+    pub fn outcome(&self) -> RunOutcome {
         let lines: Vec<String> = self.nodes.iter().map(Node::describe).collect();
-        Outcome {
+        RunOutcome {
             violation: self.fabric.checks.violation().cloned(),
             hash: self.fabric.trace.hash(),
             marks: simulation::take_marks(),

@@ -12,13 +12,13 @@ use conclave_client_core::past_tally::PastTally;
 use conclave_consensus::server::past_server::PastServer;
 use conclave_crypto::{Digest, reached};
 use conclave_ledger::memory_storage::MemoryStorage;
-use conclave_ledger::past::Step;
+use conclave_ledger::past::IndexStep;
 use conclave_ledger::storage::TableReader as _;
 use conclave_protocol::frames::past_wire::{Query, Reply};
 use conclave_protocol::kv::Row;
 use conclave_protocol::kv::call::KeyRange;
 use conclave_protocol::membership::Member;
-use conclave_protocol::past::{Cause, Change, Page, Place, Selection};
+use conclave_protocol::past::{Change, ChangeCause, ChangePlace, Page, Selection};
 use conclave_protocol::table::Table;
 use conclave_protocol::types::{ReplicaId, Sequence};
 use std::collections::BTreeMap;
@@ -37,7 +37,7 @@ const STATES_MAX: usize = 6;
 type Rows = BTreeMap<Vec<u8>, (u64, Vec<u8>)>;
 
 /// The store after one block.
-struct State {
+struct StoreAtBlock {
     height: Sequence,
     hash: Digest,
     rows: Rows,
@@ -48,7 +48,7 @@ pub(super) struct PastReader {
     random: Random,
     next_at: u64,
     /// The lowest first.
-    states: Vec<State>,
+    states: Vec<StoreAtBlock>,
     /// They outlast their replicas' disks, and so meet ledgers that were replaced.
     indexes: BTreeMap<u16, Arc<MemoryStorage>>,
 }
@@ -91,7 +91,7 @@ impl PastReader {
         if self.states.len() == STATES_MAX {
             self.states.remove(self.random.index(STATES_MAX));
         }
-        self.states.push(State {
+        self.states.push(StoreAtBlock {
             height: header.height,
             hash: header.hash(),
             rows: rows.collect(),
@@ -104,11 +104,11 @@ impl PastReader {
         let index = Arc::clone(self.indexes.entry(node.id).or_default());
         let mut server =
             PastServer::open(process.reader.clone(), index).expect("memory can be read");
-        while server.index().step().expect("memory can be read") != Step::None {
+        while server.index().step().expect("memory can be read") != IndexStep::None {
             server.index().write().expect("memory can be written");
         }
         // After a restore from backups, a state may be of a history that has been given up.
-        let has = |it: &&State| {
+        let has = |it: &&StoreAtBlock| {
             node.linked_header(it.height).is_some_and(|header| header.hash() == it.hash)
         };
         let known = Vec::from_iter(self.states.iter().filter(has));
@@ -126,7 +126,7 @@ impl PastReader {
             server.index().write().expect("memory can be written");
             if let Reply::Page(page) = reply { Some(page) } else { None }
         };
-        let from = Place::start_of(earlier.map_or(Sequence(1), |it| it.height.next()));
+        let from = ChangePlace::start_of(earlier.map_or(Sequence(1), |it| it.height.next()));
         let period = Selection::Period { keys: keys.clone(), from, through: later.height };
         let rows = Selection::Rows { keys, at: later.height };
         for (selection, mut found) in
@@ -181,7 +181,7 @@ fn fetch(
 }
 
 fn apply(rows: &mut Rows, change: Change) {
-    if change.origin.is_some_and(|it| it.cause == Cause::Expiry) {
+    if change.origin.is_some_and(|it| it.cause == ChangeCause::Expiry) {
         reached!("a reading of the past has an expiry");
     }
     match change.put {

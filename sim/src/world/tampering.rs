@@ -11,7 +11,7 @@ use conclave_crypto::digest::Digest;
 use conclave_crypto::reached;
 use conclave_crypto::signature::Signature;
 use conclave_protocol::epoch_chain::{EpochChain, EpochLink};
-use conclave_protocol::frames::browse_wire::Entry;
+use conclave_protocol::frames::browse_wire::BlockEntry;
 use conclave_protocol::membership::Member;
 use conclave_protocol::message::{BlockHeader, Checkpoint};
 use conclave_protocol::receipt::{AnyReceipt, CertifiedReceipt, Receipt, ValueProof};
@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// One thing that a proof says: its subject, and what it says of that.
-struct Claim {
+struct ProofClaim {
     subject: (&'static str, Vec<u8>),
     content: Vec<u8>,
 }
@@ -42,8 +42,8 @@ pub(super) struct Tamperer {
 
 /// A [`Receipt`] as the splicer can change it.
 #[derive(Clone, Serialize, Deserialize)]
-struct Parts {
-    entry: Entry,
+struct ReceiptParts {
+    entry: BlockEntry,
     header: BlockHeader,
     attestations: Vec<(ReplicaId, Signature)>,
     epochs: Vec<EpochLink>,
@@ -106,11 +106,11 @@ impl Tamperer {
     }
 
     pub(super) fn attested(&mut self, roles: &Roles, truth: &Receipt) -> Result<(), String> {
-        self.attack(roles, &Parts::of(truth), |parts| {
+        self.attack(roles, &ReceiptParts::of(truth), |parts| {
             parts.receipt().verify(&roles.genesis, &[]).ok()?;
             Some(parts.claims(&parts.header, true, roles))
         })?;
-        let Parts { entry, header, .. } = Parts::of(truth);
+        let ReceiptParts { entry, header, .. } = ReceiptParts::of(truth);
         self.attested.insert(truth.request.digest());
         let attested = self.attested.clone();
         self.attack(roles, &entry, |entry| {
@@ -136,8 +136,12 @@ impl Tamperer {
         truth: &CertifiedReceipt,
     ) -> Result<(), String> {
         let rows = Vec::from_iter(truth.rows.values().cloned());
-        let parts =
-            (Parts::of(&truth.receipt), truth.headers.clone(), truth.checkpoint.clone(), rows);
+        let parts = (
+            ReceiptParts::of(&truth.receipt),
+            truth.headers.clone(),
+            truth.checkpoint.clone(),
+            rows,
+        );
         self.attack(roles, &parts, |(parts, headers, checkpoint, rows)| {
             let mut made = (rows.len() <= truth.rows.len()).then(|| truth.clone())?;
             (made.receipt, made.headers, made.checkpoint) = (parts.receipt(), headers, checkpoint);
@@ -161,10 +165,10 @@ impl Tamperer {
         &mut self,
         roles: &Roles,
         truth: &T,
-        verify: impl Fn(T) -> Option<Vec<Claim>>,
+        verify: impl Fn(T) -> Option<Vec<ProofClaim>>,
     ) -> Result<(), String> {
         let Some(claims) = verify(truth.clone()) else { return Ok(()) };
-        for Claim { subject, content } in claims {
+        for ProofClaim { subject, content } in claims {
             self.claims.entry(subject).or_default().insert(content);
         }
         self.values.extend(protected(&Structure::of(truth)).map(|(_, value)| value.to_vec()));
@@ -178,14 +182,14 @@ impl Tamperer {
         Ok(())
     }
 
-    fn judge(&self, roles: &Roles, lie: &Structure, claims: &[Claim]) -> Result<(), String> {
+    fn judge(&self, roles: &Roles, lie: &Structure, claims: &[ProofClaim]) -> Result<(), String> {
         if let Some((kind, _)) = protected(lie).find(|(_, value)| !self.values.contains(*value)) {
             return Err(format!("it has a false {kind}"));
         }
-        let is_false = |it: &&Claim| {
+        let is_false = |it: &&ProofClaim| {
             self.claims.get(&it.subject).is_some_and(|known| !known.contains(&it.content))
         };
-        if let Some(Claim { subject: (name, _), .. }) = claims.iter().find(is_false) {
+        if let Some(ProofClaim { subject: (name, _), .. }) = claims.iter().find(is_false) {
             return Err(format!("it differs from the true one in {name}"));
         }
         lie.all().try_for_each(|(_, it)| certificates::checkpoints(&it, roles))?;
@@ -193,11 +197,11 @@ impl Tamperer {
     }
 }
 
-impl Parts {
+impl ReceiptParts {
     fn of(receipt: &Receipt) -> Self {
         let Receipt { request, result, path, header, attestations, epochs } = receipt.clone();
         Self {
-            entry: Entry { height: header.height, request, result, path },
+            entry: BlockEntry { height: header.height, request, result, path },
             header,
             attestations,
             epochs,
@@ -205,15 +209,15 @@ impl Parts {
     }
 
     fn receipt(&self) -> Receipt {
-        let Self { entry: Entry { request, result, path, .. }, header, attestations, epochs } =
+        let Self { entry: BlockEntry { request, result, path, .. }, header, attestations, epochs } =
             self.clone();
         Receipt { request, result, path, header, attestations, epochs }
     }
 
     /// A visit always takes the same request of a block. But two blocks of repeated requests can have one root, and then each
     /// has the request that was taken from the other.
-    fn claims(&self, signed: &BlockHeader, is_attested: bool, roles: &Roles) -> Vec<Claim> {
-        let (header, Entry { request, result, path, .. }) = (&self.header, &self.entry);
+    fn claims(&self, signed: &BlockHeader, is_attested: bool, roles: &Roles) -> Vec<ProofClaim> {
+        let (header, BlockEntry { request, result, path, .. }) = (&self.header, &self.entry);
         let attesters = acknowledged::attesters(header, &self.attestations, roles);
         let suffice = !is_attested || attesters > roles.epochs.f(header.epoch);
         let claims = [
@@ -229,23 +233,23 @@ impl Parts {
     }
 }
 
-fn claim(name: &'static str, subject: &impl Serialize, content: &impl Serialize) -> Claim {
-    Claim { subject: (name, wire::encode(subject)), content: wire::encode(content) }
+fn claim(name: &'static str, subject: &impl Serialize, content: &impl Serialize) -> ProofClaim {
+    ProofClaim { subject: (name, wire::encode(subject)), content: wire::encode(content) }
 }
 
 /// A block does not cover the signatures of its requests, and shares its entries with any block of the same root. So every
 /// kind of receipt makes this claim.
-fn entry_claim(header: &BlockHeader, entry: &Entry) -> Claim {
+fn entry_claim(header: &BlockHeader, entry: &BlockEntry) -> ProofClaim {
     claim("an entry", &header.results_root, &(entry.request.digest(), &entry.result, &entry.path))
 }
 
-fn row_claim(state: &TransferTarget, name: &RowName, row: Option<&RowProof>) -> Claim {
+fn row_claim(state: &TransferTarget, name: &RowName, row: Option<&RowProof>) -> ProofClaim {
     claim("a row or its nodes", &(&state.certificate.checkpoint, name), &row)
 }
 
 /// The last header of an epoch names the next members, and not its own. So the change before it may be left out if its signers
 /// were members already, and the proof still claims nothing false.
-fn link_claims(signed: &BlockHeader, links: &[EpochLink]) -> Vec<Claim> {
+fn link_claims(signed: &BlockHeader, links: &[EpochLink]) -> Vec<ProofClaim> {
     let each = links.iter().map(|link| claim("the next members", &link.header, &link.members));
     let present = claim("the members", &signed.epoch, &links.last().map(|link| &link.members));
     each.chain((signed.next_epoch == signed.epoch).then_some(present)).collect()

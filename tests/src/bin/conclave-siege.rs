@@ -5,7 +5,7 @@
 use clap::{Parser, Subcommand};
 use conclave_client::text::parse_duration;
 use conclave_protocol::protocols::{EngineKind, Protocol};
-use conclave_tests::siege::{self, Flood, Order, Report, Station};
+use conclave_tests::siege::{self, Flood, SiegePlan, SiegeReport, Station};
 use conclave_tests::traitor::Attack;
 use conclave_tests::{history, linearizable, print_line};
 use std::fs::File;
@@ -144,7 +144,7 @@ fn main() -> ExitCode {
         );
         return ExitCode::from(2);
     }
-    let order = Order {
+    let order = SiegePlan {
         protocol: setting.protocol,
         time: setting.time,
         calm: setting.calm,
@@ -169,7 +169,7 @@ fn main() -> ExitCode {
     })
 }
 
-fn conclude(ended: Result<Report, String>, at_least: Option<f64>) -> ExitCode {
+fn conclude(ended: Result<SiegeReport, String>, at_least: Option<f64>) -> ExitCode {
     match ended {
         Err(reason) => {
             eprintln!("conclave-siege: nothing was tested: {reason}");
@@ -188,7 +188,7 @@ fn conclude(ended: Result<Report, String>, at_least: Option<f64>) -> ExitCode {
     }
 }
 
-fn run(command: &Command, order: &Order) -> Result<Report, String> {
+fn run(command: &Command, order: &SiegePlan) -> Result<SiegeReport, String> {
     let any_protocol = matches!(
         command,
         Command::Kill { .. }

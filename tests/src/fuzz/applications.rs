@@ -1,15 +1,16 @@
 //! Calls of applications and their results.
 
-use super::Verdict;
-use conclave_protocol::applications::{Answer, Failure, Kind, Request, Write};
+use super::FuzzVerdict;
+use conclave_protocol::applications::{Answer, Failure, Request, RequestKind, Write};
 
 pub(super) fn requests() -> Vec<Vec<u8>> {
     let request = |kind| Request { kind, application: "bank", json: r#"{"to":"acme"}"# }.encode();
-    [Kind::Call, Kind::Query].map(request).into()
+    [RequestKind::Call, RequestKind::Query].map(request).into()
 }
 
-pub(super) fn request_verdict(input: &[u8]) -> Verdict {
-    Request::decode(input).map_or(Verdict::Refused, |request| Verdict::Accepted(request.encode()))
+pub(super) fn request_verdict(input: &[u8]) -> FuzzVerdict {
+    Request::decode(input)
+        .map_or(FuzzVerdict::Refused, |request| FuzzVerdict::Accepted(request.encode()))
 }
 
 pub(super) fn answers() -> Vec<Vec<u8>> {
@@ -19,6 +20,7 @@ pub(super) fn answers() -> Vec<Vec<u8>> {
     vec![Answer { writes, reply: Ok("7".to_owned()) }.encode(), refusal.encode()]
 }
 
-pub(super) fn answer_verdict(input: &[u8]) -> Verdict {
-    Answer::decode(input).map_or(Verdict::Refused, |answer| Verdict::Accepted(answer.encode()))
+pub(super) fn answer_verdict(input: &[u8]) -> FuzzVerdict {
+    Answer::decode(input)
+        .map_or(FuzzVerdict::Refused, |answer| FuzzVerdict::Accepted(answer.encode()))
 }

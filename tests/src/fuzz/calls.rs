@@ -1,6 +1,6 @@
 //! Calls and their results, whose decoders are written by hand.
 
-use super::Verdict;
+use super::FuzzVerdict;
 use conclave_protocol::kv::Relation;
 use conclave_protocol::kv::call::{
     Call, CallError, Compare, Delete, Entry, Implied, KeyRange, LeaseCall, LeaseId, Op, OpResult,
@@ -18,8 +18,8 @@ pub(super) fn calls() -> Vec<Vec<u8>> {
     [Call::Barrier, nested.into(), Call::Compact(Revision(3)), renewal].map(|it| it.encode()).into()
 }
 
-pub(super) fn call_verdict(input: &[u8]) -> Verdict {
-    Call::decode(input).map_or(Verdict::Refused, |call| Verdict::Accepted(call.encode()))
+pub(super) fn call_verdict(input: &[u8]) -> FuzzVerdict {
+    Call::decode(input).map_or(FuzzVerdict::Refused, |call| FuzzVerdict::Accepted(call.encode()))
 }
 
 pub(super) fn results() -> Vec<Vec<u8>> {
@@ -35,8 +35,8 @@ pub(super) fn results() -> Vec<Vec<u8>> {
     ]
 }
 
-pub(super) fn result_verdict(input: &[u8]) -> Verdict {
-    let Some(implied) = Implied::of(input) else { return Verdict::Refused };
+pub(super) fn result_verdict(input: &[u8]) -> FuzzVerdict {
+    let Some(implied) = Implied::of(input) else { return FuzzVerdict::Refused };
     Reply::decode(input)
-        .map_or(Verdict::Refused, |result| Verdict::Accepted(implied.result(&result)))
+        .map_or(FuzzVerdict::Refused, |result| FuzzVerdict::Accepted(implied.result(&result)))
 }

@@ -6,19 +6,19 @@ use conclave_crypto::keys::SecretKey;
 use conclave_crypto::merkle::MerkleTree;
 use conclave_crypto::signature::{Signable, Signature, Signed};
 use conclave_engines::byzantine::EngineConfig;
-use conclave_engines::byzantine::message::{Decided, Report};
+use conclave_engines::byzantine::message::{Decided, ProgressReport};
 use conclave_engines::pbft::message::{Message, OwnVotes, PrePrepare};
 use conclave_ledger::blocks::StoredBlock;
 use conclave_protocol::bundle::Salts;
 use conclave_protocol::decision::LedgerTip;
 use conclave_protocol::epoch_ends::EpochEnds;
 use conclave_protocol::evidence::{Evidence, EvidenceFile};
-use conclave_protocol::frames::browse_wire::{Entry, PageEnd, Query, Reply};
+use conclave_protocol::frames::browse_wire::{BlockEntry, PageEnd, Query, Reply};
 use conclave_protocol::frames::client_wire::{ClientFrame, NodeFrame};
 use conclave_protocol::kv::{Answer, OperationResult, Transaction};
 use conclave_protocol::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
 use conclave_protocol::message::{
-    Attestation, Batch, BlockHeader, BlockReplies, BlockResult, Change, Checkpoint,
+    Attestation, Batch, BatchChange, BlockHeader, BlockReplies, BlockResult, Checkpoint,
     CheckpointCertificate, CheckpointVote, Rejoin, Request, RequestBody, ResultEntry,
     SignedRequest, result_leaf,
 };
@@ -131,7 +131,7 @@ impl Maker {
             Batch::new(NOW, false, None, requests(1..2)),
             Batch::new(NOW, true, None, requests(2..4)),
             Batch::new(NOW, false, None, vec![Arc::new(self.open())]),
-            Batch::new(NOW, true, Some(Change::Rejoin(self.rejoin())), Vec::new()),
+            Batch::new(NOW, true, Some(BatchChange::Rejoin(self.rejoin())), Vec::new()),
         ]
         .into_iter()
         .map(Arc::new)
@@ -200,7 +200,7 @@ impl Maker {
         let one = batches[1].digest();
         let statement = Self::statement(1, 0, one);
         let vote = |by, kind| self.vote(by, kind, statement);
-        let report = Report {
+        let report = ProgressReport {
             epoch: Epoch(0),
             view: View(0),
             active: true,
@@ -341,7 +341,7 @@ impl Maker {
 
     pub(super) fn browse_replies(&self) -> Vec<Reply> {
         let Receipt { request, result, path, header, attestations, .. } = self.receipt();
-        let entries = vec![Entry { height: header.height, request, result, path }];
+        let entries = vec![BlockEntry { height: header.height, request, result, path }];
         vec![
             Reply::Prove(Box::new(state_proof().1)),
             Reply::Headers(vec![header.clone()]),

@@ -33,7 +33,7 @@ use std::time::{Duration, Instant};
 
 /// The verdict of a target on an input.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Verdict {
+pub enum FuzzVerdict {
     /// The input is invalid, which is no fault.
     Refused,
     /// The input is valid, and encoded again it is these bytes.
@@ -55,7 +55,7 @@ pub struct Fault {
 
 /// The statistics of one target's run.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Report {
+pub struct FuzzReport {
     /// Inputs tried.
     pub executions: u64,
     /// Inputs that were accepted.
@@ -66,7 +66,7 @@ pub struct Report {
     pub time: Duration,
 }
 
-impl Report {
+impl FuzzReport {
     /// Executions in a second.
     #[must_use]
     pub fn rate(&self) -> f64 {
@@ -93,20 +93,20 @@ fn allocation_max(input: usize) -> usize {
 /// # Errors
 /// The first fault.
 pub fn run(
-    target: &mut Target,
+    target: &mut FuzzTarget,
     seed: u64,
     deadline: Instant,
     executions_max: u64,
     allocated: &dyn Fn() -> usize,
-) -> Result<Report, Fault> {
+) -> Result<FuzzReport, Fault> {
     let began = Instant::now();
     let mut mutator = Mutator::new(seed, target.text);
     let seeds = target.corpus.len();
-    let mut report = Report::default();
+    let mut report = FuzzReport::default();
     for index in 0..seeds {
         let input = target.corpus[index].clone();
         let verdict = execute(target, &input, allocated, &mut report)?;
-        if verdict == Verdict::Refused && target.seeds_are_valid {
+        if verdict == FuzzVerdict::Refused && target.seeds_are_valid {
             let what = "a valid input is refused".to_owned();
             return Err(Fault { target: target.name, what, input });
         }
@@ -125,7 +125,7 @@ pub fn run(
             input = signed;
         }
         let verdict = execute(target, &input, allocated, &mut report)?;
-        if verdict != Verdict::Refused && mutator.chance(8) {
+        if verdict != FuzzVerdict::Refused && mutator.chance(8) {
             if target.corpus.len() < CORPUS_MAX {
                 target.corpus.push(input);
             } else {
@@ -140,11 +140,11 @@ pub fn run(
 }
 
 fn execute(
-    target: &mut Target,
+    target: &mut FuzzTarget,
     input: &[u8],
     allocated: &dyn Fn() -> usize,
-    report: &mut Report,
-) -> Result<Verdict, Fault> {
+    report: &mut FuzzReport,
+) -> Result<FuzzVerdict, Fault> {
     let fault = |what: String| Fault { target: target.name, what, input: input.to_vec() };
     let before = allocated();
     let verdict = catch_unwind(AssertUnwindSafe(|| (target.run)(input)));
@@ -152,12 +152,12 @@ fn execute(
     report.executions += 1;
     report.allocated_max = report.allocated_max.max(spent);
     let Ok(verdict) = verdict else { return Err(fault("it panics".to_owned())) };
-    if let Verdict::Accepted(written) = &verdict
+    if let FuzzVerdict::Accepted(written) = &verdict
         && written != input
     {
         return Err(fault("what it accepts is written in another way".to_owned()));
     }
-    if verdict != Verdict::Refused {
+    if verdict != FuzzVerdict::Refused {
         report.accepted += 1;
     }
     if !target.allocates_freely && spent > allocation_max(input.len()) {
@@ -170,10 +170,10 @@ fn execute(
 type Signer = Box<dyn FnMut(&[u8]) -> Option<Vec<u8>>>;
 
 /// Reads an input.
-type Reader = Box<dyn FnMut(&[u8]) -> Verdict>;
+type Reader = Box<dyn FnMut(&[u8]) -> FuzzVerdict>;
 
 /// One decoder.
-pub struct Target {
+pub struct FuzzTarget {
     /// Its name.
     pub name: &'static str,
     /// The seeds, and after them the accepted inputs that were derived from them.
@@ -190,11 +190,11 @@ pub struct Target {
     run: Reader,
 }
 
-impl Target {
+impl FuzzTarget {
     fn new(
         name: &'static str,
         corpus: Vec<Vec<u8>>,
-        run: impl FnMut(&[u8]) -> Verdict + 'static,
+        run: impl FnMut(&[u8]) -> FuzzVerdict + 'static,
     ) -> Self {
         let run = Box::new(run);
         let (seeds_are_valid, text, allocates_freely, sign) = (true, false, false, None);
@@ -207,10 +207,13 @@ impl Target {
     }
 }
 
-fn encoded<T: Serialize + DeserializeOwned + 'static>(name: &'static str, seeds: &[T]) -> Target {
+fn encoded<T: Serialize + DeserializeOwned + 'static>(
+    name: &'static str,
+    seeds: &[T],
+) -> FuzzTarget {
     let corpus = seeds.iter().map(|seed| wire::encode(seed)).collect();
-    Target::new(name, corpus, |input| match wire::decode::<T>(input, wire::FRAME_BYTES_MAX) {
-        Ok(value) => Verdict::Accepted(wire::encode(&value)),
-        Err(_) => Verdict::Refused,
+    FuzzTarget::new(name, corpus, |input| match wire::decode::<T>(input, wire::FRAME_BYTES_MAX) {
+        Ok(value) => FuzzVerdict::Accepted(wire::encode(&value)),
+        Err(_) => FuzzVerdict::Refused,
     })
 }

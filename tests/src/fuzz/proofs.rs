@@ -1,7 +1,7 @@
 //! Receipts of version 3 and the proofs of rows in them. The seeds are test vectors, so that a changed input gets past
 //! the signatures.
 
-use super::{Target, Verdict};
+use super::{FuzzTarget, FuzzVerdict};
 use conclave_protocol::epoch_chain::EpochChain;
 use conclave_protocol::membership::Genesis;
 use conclave_protocol::receipt::AnyReceipt;
@@ -19,28 +19,30 @@ const SEEDS: [&str; 5] = [
     include_str!("../../vectors/valid/absence.json"),
 ];
 
-pub(super) fn receipts() -> Target {
+pub(super) fn receipts() -> FuzzTarget {
     let genesis = genesis();
-    let target = Target::new("receipt-version-3", SEEDS.map(Vec::from).into(), move |input| {
+    let target = FuzzTarget::new("receipt-version-3", SEEDS.map(Vec::from).into(), move |input| {
         let receipt = str::from_utf8(input).ok().and_then(|text| AnyReceipt::from_json(text).ok());
         match receipt.map(|it| it.verify(&genesis, &[])) {
-            Some(Ok(_)) => Verdict::Taken,
-            Some(Err(_)) | None => Verdict::Refused,
+            Some(Ok(_)) => FuzzVerdict::Taken,
+            Some(Err(_)) | None => FuzzVerdict::Refused,
         }
     });
-    Target { text: true, allocates_freely: true, ..target }
+    FuzzTarget { text: true, allocates_freely: true, ..target }
 }
 
 /// A row has exactly one proof, so any other input that verifies is a fault.
-pub(super) fn rows() -> Target {
+pub(super) fn rows() -> FuzzTarget {
     let (name, proof) = state_proof();
     let chain = EpochChain::new(&genesis()).expect("the keys are usable");
     let checkpoint = proof.checkpoint.prove(&chain).expect("it is of the first members");
     let seed = wire::encode(&proof.rows[0]);
-    Target::new("row-proof", vec![seed.clone()], move |input| {
+    FuzzTarget::new("row-proof", vec![seed.clone()], move |input| {
         match wire::decode::<RowProof>(input, wire::FRAME_BYTES_MAX) {
-            Ok(row) if row.verify(&checkpoint, &name).is_ok() => Verdict::Accepted(seed.clone()),
-            Ok(_) | Err(_) => Verdict::Refused,
+            Ok(row) if row.verify(&checkpoint, &name).is_ok() => {
+                FuzzVerdict::Accepted(seed.clone())
+            }
+            Ok(_) | Err(_) => FuzzVerdict::Refused,
         }
     })
 }

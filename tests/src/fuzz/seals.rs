@@ -1,6 +1,6 @@
 //! Envelopes, generations, announcements, and the files that go with sealed prefixes.
 
-use super::{Target, Verdict, encoded};
+use super::{FuzzTarget, FuzzVerdict, encoded};
 use conclave_config::home::recipient_file;
 use conclave_config::saved_seal::SavedSeal;
 use conclave_crypto::encryption_key::EncryptionKey;
@@ -17,7 +17,7 @@ use std::path::Path;
 
 const CLUSTER: Digest = Digest::ZERO;
 
-pub(super) fn targets() -> Vec<Target> {
+pub(super) fn targets() -> Vec<FuzzTarget> {
     let owner = SecretKey::from_seed([1; 32]);
     let key = EncryptionKey::of_owner(&owner, &CLUSTER, 1).expect("it is not in an agent");
     let recipient =
@@ -39,9 +39,9 @@ pub(super) fn targets() -> Vec<Target> {
     vec![
         encoded("seal-operation", &[Operation::AddGeneration(Box::new(signed.clone())), show]),
         encoded("seal-reply", &[Reply::Seals(seals), Reply::Generation(Box::new(signed.clone()))]),
-        Target::new("seal-announcement", announcements, |input| {
+        FuzzTarget::new("seal-announcement", announcements, |input| {
             SealAnnouncement::decode(input)
-                .map_or(Verdict::Refused, |it| Verdict::Accepted(it.encode(true)))
+                .map_or(FuzzVerdict::Refused, |it| FuzzVerdict::Accepted(it.encode(true)))
         }),
         envelopes(),
         wraps(&signed.value, key),
@@ -59,27 +59,27 @@ pub(super) fn targets() -> Vec<Target> {
 }
 
 /// Whatever opens is the value that was sealed.
-fn envelopes() -> Target {
+fn envelopes() -> FuzzTarget {
     let (secret, opening) = (Secret::new([3; 32]), Opening::new([4; 32], b"410".to_vec()));
-    Target::new("envelope", vec![secret.seal(b"k", &opening)], move |input| {
+    FuzzTarget::new("envelope", vec![secret.seal(b"k", &opening)], move |input| {
         let opened = Envelope::parse(input).and_then(|it| it.open(&secret, b"k"));
         taken(opened.inspect(|it| assert_eq!(*it, opening)).is_some())
     })
 }
 
-fn wraps(generation: &Generation, key: EncryptionKey) -> Target {
-    let target = Target::new("generation", vec![wire::encode(generation)], move |input| {
+fn wraps(generation: &Generation, key: EncryptionKey) -> FuzzTarget {
+    let target = FuzzTarget::new("generation", vec![wire::encode(generation)], move |input| {
         let generation = wire::decode::<Generation>(input, wire::FRAME_BYTES_MAX).ok();
         taken(
             generation
                 .is_some_and(|it| it.check_form().is_ok() & it.unwrap(&key, &CLUSTER).is_some()),
         )
     });
-    Target { allocates_freely: true, ..target }
+    FuzzTarget { allocates_freely: true, ..target }
 }
 
 /// Whatever verifies discloses the one true value.
-fn disclosures() -> Target {
+fn disclosures() -> FuzzTarget {
     let genesis = include_str!("../../vectors/disclosures/genesis.toml");
     let genesis =
         conclave_config::genesis::parse(Path::new("genesis.toml"), genesis).expect("it is valid");
@@ -100,13 +100,18 @@ fn disclosures() -> Target {
     })
 }
 
-fn file(name: &'static str, seeds: &[&str], is_valid: impl Fn(&str) -> bool + 'static) -> Target {
+fn file(
+    name: &'static str,
+    seeds: &[&str],
+    is_valid: impl Fn(&str) -> bool + 'static,
+) -> FuzzTarget {
     let corpus = seeds.iter().map(|seed| seed.as_bytes().to_vec()).collect();
-    let target =
-        Target::new(name, corpus, move |input| taken(str::from_utf8(input).is_ok_and(&is_valid)));
-    Target { text: true, allocates_freely: true, ..target }
+    let target = FuzzTarget::new(name, corpus, move |input| {
+        taken(str::from_utf8(input).is_ok_and(&is_valid))
+    });
+    FuzzTarget { text: true, allocates_freely: true, ..target }
 }
 
-fn taken(is_valid: bool) -> Verdict {
-    if is_valid { Verdict::Taken } else { Verdict::Refused }
+fn taken(is_valid: bool) -> FuzzVerdict {
+    if is_valid { FuzzVerdict::Taken } else { FuzzVerdict::Refused }
 }

@@ -2,7 +2,7 @@
 
 use super::corpus::{NOW, key};
 use super::snapshots::unsigned_genesis;
-use super::{Target, Verdict};
+use super::{FuzzTarget, FuzzVerdict};
 use conclave_archive::Segment;
 use conclave_crypto::digest::digest;
 use conclave_ledger::executor::Executor;
@@ -21,29 +21,30 @@ use std::sync::Arc;
 const LAST: u64 = 2;
 
 /// Changes whole objects, and so their heads and their compression.
-pub(super) fn objects() -> Target {
+pub(super) fn objects() -> FuzzTarget {
     let genesis = unsigned_genesis();
-    let target = Target::new("segment", vec![object(&seed(&genesis), &genesis)], reader(&genesis));
+    let target =
+        FuzzTarget::new("segment", vec![object(&seed(&genesis), &genesis)], reader(&genesis));
     let sign = |input: &[u8]| Some(with_checksum(input.split_last_chunk::<32>()?.0));
-    Target { sign: Some(Box::new(sign)), ..target }
+    FuzzTarget { sign: Some(Box::new(sign)), ..target }
 }
 
 /// Changes the records before they are compressed.
-pub(super) fn contents() -> Target {
+pub(super) fn contents() -> FuzzTarget {
     let genesis = unsigned_genesis();
     let read = reader(&genesis);
-    Target::new("segment-content", vec![seed(&genesis)], move |input| {
+    FuzzTarget::new("segment-content", vec![seed(&genesis)], move |input| {
         read(&object(input, &genesis))
     })
 }
 
-fn reader(genesis: &Genesis) -> impl Fn(&[u8]) -> Verdict + use<> {
+fn reader(genesis: &Genesis) -> impl Fn(&[u8]) -> FuzzVerdict + use<> {
     let members = EpochChain::new(genesis).expect("its keys are usable");
     move |input| match Segment::decode(input, &members.cluster(), Sequence(1))
         .and_then(|it| it.prove(&members))
     {
-        Ok(_) => Verdict::Taken,
-        Err(_) => Verdict::Refused,
+        Ok(_) => FuzzVerdict::Taken,
+        Err(_) => FuzzVerdict::Refused,
     }
 }
 

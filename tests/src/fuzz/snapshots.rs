@@ -1,6 +1,6 @@
 //! Snapshot files, of a cluster that signs nothing: there a file's author can make every part pass its checks.
 
-use super::Verdict;
+use super::FuzzVerdict;
 use super::corpus::{NOW, genesis, key};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_ledger::executor::Executor;
@@ -53,9 +53,9 @@ pub(super) fn with_checksums(input: &[u8]) -> Option<Vec<u8>> {
     Some(file)
 }
 
-pub(super) fn verdict(input: &[u8], genesis: &Genesis) -> Verdict {
+pub(super) fn verdict(input: &[u8], genesis: &Genesis) -> FuzzVerdict {
     match restore(input, genesis, None, &Digest::ZERO, &Arc::new(MemoryStorage::new())) {
-        Ok(_) => Verdict::Taken,
-        Err(_) => Verdict::Refused,
+        Ok(_) => FuzzVerdict::Taken,
+        Err(_) => FuzzVerdict::Refused,
     }
 }

@@ -1,9 +1,9 @@
 //! The target for Tendermint's messages: its decoder, and an engine that keeps its state from one message to the next.
 
 use super::corpus::{Maker, NOW, first_start};
-use super::{Target, Verdict};
+use super::{FuzzTarget, FuzzVerdict};
 use conclave_crypto::signature::Signature;
-use conclave_engines::byzantine::message::{Decided, Shared};
+use conclave_engines::byzantine::message::{Decided, SharedMessage};
 use conclave_engines::engine::{Effect, Engine, Input, To};
 use conclave_engines::tendermint::Tendermint;
 use conclave_engines::tendermint::message::{
@@ -19,14 +19,14 @@ const LIFE: u64 = 32;
 /// The replicas beside replica 1, which receives the messages.
 const PEERS: [u16; 3] = [0, 2, 3];
 
-pub(super) fn target(maker: &Maker) -> Target {
+pub(super) fn target(maker: &Maker) -> FuzzTarget {
     let corpus = seeds(maker).into_iter().map(|seed| signed(maker, seed)).collect();
     let (mut engine, mut lived) = (voting_engine(), 0);
-    let mut target = Target::new("tendermint", corpus, move |input| {
+    let mut target = FuzzTarget::new("tendermint", corpus, move |input| {
         let context = engine.decode_context();
         let decoded = |from| Some((from, Tendermint::decode(&context, from, input).ok()?));
         let Some((from, message)) = PEERS.map(ReplicaId).into_iter().find_map(decoded) else {
-            return Verdict::Refused;
+            return FuzzVerdict::Refused;
         };
         drop(engine.handle(Input::Message { from, message }));
         lived += 1;
@@ -34,7 +34,7 @@ pub(super) fn target(maker: &Maker) -> Target {
         if lived % LIFE == 0 {
             engine = voting_engine();
         }
-        Verdict::Taken
+        FuzzVerdict::Taken
     });
     // The engine leaves the heights of the seeds, and remembers verified signatures.
     (target.seeds_are_valid, target.allocates_freely) = (false, true);
@@ -52,7 +52,7 @@ fn voting_engine() -> Tendermint {
     let (mut engine, _) = Tendermint::recover(config, records, tip, NOW).expect("a new journal");
     for effect in engine.handle(Input::Tick { monotonic_ms: 0, wall: NOW }) {
         if let Effect::Send { to: To::One(from), message: Message::Shared(question), .. } = effect
-            && let Shared::OwnVotesQuery { token } = question
+            && let SharedMessage::OwnVotesQuery { token } = question
         {
             let own = Arc::new(OwnVotes { token, votes: Vec::new(), checkpoint: None });
             drop(engine.handle(Input::Message { from, message: Message::OwnVotes(own) }));
@@ -92,8 +92,8 @@ fn seeds(maker: &Maker) -> Vec<Message> {
             Message::Certificate(Arc::new(certificate.clone())),
             Message::OwnVotes(Arc::new(own)),
             Message::Proposed(vote),
-            Shared::Body { sequence, batch: batch.clone() }.into(),
-            Shared::Decided(Arc::new(Decided { certificate, batch })).into(),
+            SharedMessage::Body { sequence, batch: batch.clone() }.into(),
+            SharedMessage::Decided(Arc::new(Decided { certificate, batch })).into(),
         ]);
     }
     seeds

@@ -1,7 +1,7 @@
 //! Token files, as a fence reads them.
 
 use super::corpus::{CLIENT, Maker, genesis, key};
-use super::{Target, Verdict};
+use super::{FuzzTarget, FuzzVerdict};
 use conclave_protocol::kv::call::{
     Call, Entry, Implied, LeaseId, OpResult, PutResult, RangeResult, Reply, Response, Revision,
     TxnResult,
@@ -14,19 +14,19 @@ const TOKEN: Revision = Revision(7);
 const CREATE_HEIGHT: u64 = 1;
 
 /// Only the seeds may pass the fence, however their JSON is laid out.
-pub(super) fn target(maker: &Maker) -> Target {
+pub(super) fn target(maker: &Maker) -> FuzzTarget {
     let (seeds, fence) = (seeds(maker), Fence::new(genesis(), LOCK, Revision(0)));
     let corpus = seeds.iter().map(|file| file.to_json().into_bytes()).collect();
-    let target = Target::new("token-file", corpus, move |input| {
+    let target = FuzzTarget::new("token-file", corpus, move |input| {
         if fence.verify(input).is_err() {
-            return Verdict::Refused;
+            return FuzzVerdict::Refused;
         }
         let file = TokenFile::from_json(&String::from_utf8_lossy(input)).ok().flatten();
         assert!(file.is_some_and(|it| seeds.contains(&it)), "a fence admits an altered token");
-        Verdict::Taken
+        FuzzVerdict::Taken
     });
     // Each input hashes the genesis and decompresses its keys, which allocates.
-    Target { text: true, allocates_freely: true, ..target }
+    FuzzTarget { text: true, allocates_freely: true, ..target }
 }
 
 /// A file with one receipt, and one with two.

@@ -1,6 +1,6 @@
 //! A disk that is full.
 
-use super::{Order, Report, Siege};
+use super::{Siege, SiegePlan, SiegeReport};
 use crate::cluster::Cluster;
 use crate::wait;
 use std::fs;
@@ -61,7 +61,7 @@ impl Drop for SmallDisk {
 ///
 /// # Panics
 /// If a check of the siege fails.
-pub fn disk_full(order: &Order) -> Result<Report, String> {
+pub fn disk_full(order: &SiegePlan) -> Result<SiegeReport, String> {
     let mut cluster = Cluster::generate(&order.setup(0));
     let data = cluster.nodes[VICTIM].data();
     let copy = cluster.scratch("copy");

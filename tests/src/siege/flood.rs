@@ -3,7 +3,7 @@
 //! A real attacker has a machine of its own. Here it shares the processors with the cluster, so it runs with the lowest
 //! priority: the measurement is to show what its requests cost the cluster, and not what its own work takes.
 
-use super::{Order, Report, Siege};
+use super::{Siege, SiegePlan, SiegeReport};
 use crate::cluster::Cluster;
 use crate::quic::{RawConnection, To, frame};
 use conclave_client::Client;
@@ -238,7 +238,7 @@ fn frames(home: &ClientHome, flood: Flood) -> Vec<Vec<u8>> {
 /// # Panics
 /// If a check of the siege fails.
 #[must_use]
-pub fn flood(order: &Order, flood: Flood) -> Report {
+pub fn flood(order: &SiegePlan, flood: Flood) -> SiegeReport {
     let cluster = Cluster::start_with(&order.setup(1));
     let home = cluster.client_home(order.clients);
     let mut siege = Siege::begin("flood", order, cluster);

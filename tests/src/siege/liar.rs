@@ -1,6 +1,6 @@
 //! One replica of four that attacks the three others, which run the ordinary `conclave-node`.
 
-use super::{Order, Rate, Report, Siege};
+use super::{Rate, Siege, SiegePlan, SiegeReport};
 use crate::cluster::Cluster;
 use crate::traitor::Attack;
 use crate::wait;
@@ -33,7 +33,7 @@ pub enum Station {
 /// # Panics
 /// If a check of the siege fails.
 #[must_use]
-pub fn liar(order: &Order, attack: Attack, station: Station) -> Report {
+pub fn liar(order: &SiegePlan, attack: Attack, station: Station) -> SiegeReport {
     let cluster = Cluster::start_with(&order.setup(0));
     let mut siege = Siege::begin("traitor", order, cluster);
     let role =

@@ -1,6 +1,6 @@
 //! Replicas that join, rotate their keys, leave and are replaced, while processes are killed.
 
-use super::{Order, Report, Siege};
+use super::{Siege, SiegePlan, SiegeReport};
 use crate::cluster::Cluster;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
@@ -19,7 +19,7 @@ const ROUNDS_MAX: u32 = 100;
 /// # Panics
 /// If a check of the siege fails.
 #[must_use]
-pub fn members(order: &Order) -> Report {
+pub fn members(order: &SiegePlan) -> SiegeReport {
     let mut siege = Siege::begin("members", order, Cluster::start_with(&order.setup(0)));
     let mut random = StdRng::seed_from_u64(order.seed);
     let rounds = siege.disturb(|siege| {

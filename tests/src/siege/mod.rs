@@ -59,7 +59,7 @@ const PROGRESS: Duration = Duration::from_secs(10);
 
 /// The settings of a siege.
 #[derive(Clone, Debug)]
-pub struct Order {
+pub struct SiegePlan {
     /// The protocol by which the replicas agree.
     pub protocol: Protocol,
     /// How long the cluster is disturbed.
@@ -80,7 +80,7 @@ pub struct Order {
     pub progress: bool,
 }
 
-impl Default for Order {
+impl Default for SiegePlan {
     /// A siege of a few seconds, for tests.
     fn default() -> Self {
         Self {
@@ -97,7 +97,7 @@ impl Default for Order {
     }
 }
 
-impl Order {
+impl SiegePlan {
     /// Returns the setup of the cluster, with `more_clients` beside the clients that write.
     fn setup(&self, more_clients: usize) -> Setup {
         Setup { clients: self.clients + more_clients, ..Setup::of(self.protocol) }
@@ -111,7 +111,7 @@ pub struct Siege {
     /// The cluster.
     pub cluster: Cluster,
     name: &'static str,
-    order: Order,
+    order: SiegePlan,
     recorder: Recorder,
     loads: Vec<Workload>,
     calm: Rate,
@@ -145,7 +145,7 @@ impl Rate {
 
 /// The result of a siege in which every check held.
 #[derive(Clone, Debug)]
-pub struct Report {
+pub struct SiegeReport {
     /// The name of the siege.
     pub name: &'static str,
     /// The throughput of the undisturbed cluster.
@@ -166,7 +166,7 @@ pub struct Report {
     pub notes: Vec<String>,
 }
 
-impl Report {
+impl SiegeReport {
     /// The disturbed throughput in percent of the undisturbed one.
     #[must_use]
     pub fn percent(&self) -> f64 {
@@ -174,7 +174,7 @@ impl Report {
     }
 }
 
-impl fmt::Display for Report {
+impl fmt::Display for SiegeReport {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let line = |out: &mut fmt::Formatter<'_>, name: &str, rate: &Rate| {
             let (speed, seconds) = (rate.per_second(), rate.time.as_secs_f64());
@@ -209,7 +209,7 @@ impl Siege {
     /// # Panics
     /// If the history cannot be written or nothing is acknowledged.
     #[must_use]
-    pub fn begin(name: &'static str, order: &Order, cluster: Cluster) -> Self {
+    pub fn begin(name: &'static str, order: &SiegePlan, cluster: Cluster) -> Self {
         let recorder = Recorder::new(order.history.as_deref());
         let recorder = recorder.unwrap_or_else(|error| panic!("cannot write the history: {error}"));
         let start = |client| {
@@ -395,7 +395,7 @@ impl Siege {
     /// # Panics
     /// If a write was lost, or the ledgers differ.
     #[must_use]
-    pub fn end(mut self) -> Report {
+    pub fn end(mut self) -> SiegeReport {
         self.all_run();
         self.cluster.start_all();
         self.wait_ready();
@@ -407,7 +407,7 @@ impl Siege {
     /// # Panics
     /// If a write was lost, or the ledgers differ.
     #[must_use]
-    fn judge(mut self) -> Report {
+    fn judge(mut self) -> SiegeReport {
         self.wait_for_more(WRITES_AFTER);
         let mut acknowledged = Acknowledged::default();
         for load in &self.loads {
@@ -425,7 +425,7 @@ impl Siege {
             operations.unwrap_or_else(|error| panic!("cannot write the history: {error}"));
         let decided = linearizable::decide(&operations).unwrap_or_else(|error| panic!("{error}"));
         assert!(decided.undecided.is_empty(), "not decided: {:?}", decided.undecided);
-        Report {
+        SiegeReport {
             name: self.name,
             calm: self.calm,
             disturbed: self.disturbed,

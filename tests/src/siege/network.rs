@@ -1,6 +1,6 @@
 //! Bad networks: links that delay, lose, repeat and reorder packets, and links that are cut.
 
-use super::{Order, Report, Siege};
+use super::{Siege, SiegePlan, SiegeReport};
 use crate::cluster::Cluster;
 use crate::proxy::{self, Link, Proxies};
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ const SETTLED: Duration = Duration::from_secs(1);
 
 /// Whether writes go on during a phase.
 #[derive(Clone, Copy, PartialEq)]
-enum Expected {
+enum ExpectedWrites {
     /// A quorum is connected, so writes go on.
     GoOn,
     /// No quorum is connected, so no write is acknowledged.
@@ -18,68 +18,68 @@ enum Expected {
 }
 
 /// One state of the network.
-struct Phase {
+struct NetworkPhase {
     name: &'static str,
-    expected: Expected,
+    expected: ExpectedWrites,
     set: fn(&Proxies, usize),
 }
 
 /// All phases, in their order. `set` is given the id of the primary or leader.
-const PHASES: [Phase; 8] = [
-    Phase {
+const PHASES: [NetworkPhase; 8] = [
+    NetworkPhase {
         name: "delay of 10 to 30 ms",
-        expected: Expected::GoOn,
+        expected: ExpectedWrites::GoOn,
         set: |proxies, _| {
             let (delay, jitter) = (Duration::from_millis(10), Duration::from_millis(20));
             proxies.set_all(Link { delay, jitter, ..Link::GOOD });
         },
     },
-    Phase {
+    NetworkPhase {
         name: "loss of 2 %",
-        expected: Expected::GoOn,
+        expected: ExpectedWrites::GoOn,
         set: |proxies, _| proxies.set_all(Link { lost: 0.02, ..Link::GOOD }),
     },
-    Phase {
+    NetworkPhase {
         name: "20 % reordered, 5 % twice",
-        expected: Expected::GoOn,
+        expected: ExpectedWrites::GoOn,
         set: |proxies, _| {
             proxies.set_all(Link { reordered: 0.2, repeated: 0.05, ..Link::GOOD });
         },
     },
-    Phase {
+    NetworkPhase {
         name: "a partition without a majority",
-        expected: Expected::Stop,
+        expected: ExpectedWrites::Stop,
         set: |proxies, _| {
             let replicas: Vec<_> = (0..proxies.replicas()).collect();
             replicas.chunks(replicas.len() / 2).for_each(|part| proxies.split(part));
         },
     },
-    Phase {
+    NetworkPhase {
         name: "the primary alone",
-        expected: Expected::GoOn,
+        expected: ExpectedWrites::GoOn,
         set: |proxies, primary| proxies.split(&[primary]),
     },
-    Phase {
+    NetworkPhase {
         name: "the primary speaks and does not hear",
-        expected: Expected::GoOn,
+        expected: ExpectedWrites::GoOn,
         set: |proxies, primary| {
             for other in (0..proxies.replicas()).filter(|other| *other != primary) {
                 proxies.set(other, primary, Link::CUT);
             }
         },
     },
-    Phase {
+    NetworkPhase {
         name: "the primary hears and does not speak",
-        expected: Expected::GoOn,
+        expected: ExpectedWrites::GoOn,
         set: |proxies, primary| {
             for other in (0..proxies.replicas()).filter(|other| *other != primary) {
                 proxies.set(primary, other, Link::CUT);
             }
         },
     },
-    Phase {
+    NetworkPhase {
         name: "the primary and one backup do not hear each other",
-        expected: Expected::GoOn,
+        expected: ExpectedWrites::GoOn,
         set: |proxies, primary| {
             let other = (primary + 2) % proxies.replicas();
             proxies.set(primary, other, Link::CUT);
@@ -94,7 +94,7 @@ const PHASES: [Phase; 8] = [
 /// # Panics
 /// If a check of the siege fails.
 #[must_use]
-pub fn network(order: &Order, phase_time: Duration) -> Report {
+pub fn network(order: &SiegePlan, phase_time: Duration) -> SiegeReport {
     let mut cluster = Cluster::generate(&order.setup(0));
     let proxies = proxy::before(&cluster);
     cluster.start_all();
@@ -114,13 +114,13 @@ pub fn network(order: &Order, phase_time: Duration) -> Report {
     siege.end()
 }
 
-fn run(siege: &mut Siege, proxies: &Proxies, phase: &Phase, time: Duration) {
+fn run(siege: &mut Siege, proxies: &Proxies, phase: &NetworkPhase, time: Duration) {
     siege.all_run();
     let primary = siege.cluster.primary();
     (phase.set)(proxies, primary);
     let began = Instant::now();
     match phase.expected {
-        Expected::GoOn => {
+        ExpectedWrites::GoOn => {
             let before = siege.acknowledged();
             siege.disturb(|siege| {
                 siege.wait_for_more(super::WRITES_AFTER);
@@ -129,7 +129,7 @@ fn run(siege: &mut Siege, proxies: &Proxies, phase: &Phase, time: Duration) {
             let rate = (siege.acknowledged() - before) as f64 / began.elapsed().as_secs_f64();
             siege.note(format!("{rate:5.0} writes/s with {}", phase.name));
         }
-        Expected::Stop => {
+        ExpectedWrites::Stop => {
             siege.rest(SETTLED);
             let before = siege.acknowledged();
             siege.rest(time.saturating_sub(began.elapsed()).max(SETTLED));

@@ -1,6 +1,6 @@
 //! Processes that are killed, one at a time or all at once, and processes that are paused.
 
-use super::{Order, Report, Siege};
+use super::{Siege, SiegePlan, SiegeReport};
 use crate::cluster::Cluster;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 /// Milliseconds.
 const PAUSE_MS: std::ops::RangeInclusive<u64> = 200..=7000;
 
-fn begin(name: &'static str, order: &Order) -> (Siege, StdRng) {
+fn begin(name: &'static str, order: &SiegePlan) -> (Siege, StdRng) {
     let siege = Siege::begin(name, order, Cluster::start_with(&order.setup(0)));
     (siege, StdRng::seed_from_u64(order.seed))
 }
@@ -20,7 +20,7 @@ fn begin(name: &'static str, order: &Order) -> (Siege, StdRng) {
 /// # Panics
 /// If a check of the siege fails.
 #[must_use]
-pub fn kill(order: &Order, every: Duration) -> Report {
+pub fn kill(order: &SiegePlan, every: Duration) -> SiegeReport {
     let (mut siege, mut random) = begin("kill", order);
     let kills = siege.disturb(|siege| {
         let start = Instant::now();
@@ -45,7 +45,7 @@ pub fn kill(order: &Order, every: Duration) -> Report {
 /// # Panics
 /// If a check of the siege fails.
 #[must_use]
-pub fn leaders(order: &Order, times: u32) -> Report {
+pub fn leaders(order: &SiegePlan, times: u32) -> SiegeReport {
     let (mut siege, _) = begin("leaders", order);
     siege.disturb(|siege| {
         for _ in 0..times {
@@ -68,7 +68,7 @@ pub fn leaders(order: &Order, times: u32) -> Report {
 /// # Panics
 /// If a check of the siege fails.
 #[must_use]
-pub fn blackouts(order: &Order, times: u32, every: Duration) -> Report {
+pub fn blackouts(order: &SiegePlan, times: u32, every: Duration) -> SiegeReport {
     let (mut siege, _) = begin("blackouts", order);
     let mut dark = Vec::new();
     siege.disturb(|siege| {
@@ -100,7 +100,7 @@ pub fn blackouts(order: &Order, times: u32, every: Duration) -> Report {
 /// # Panics
 /// If a check of the siege fails.
 #[must_use]
-pub fn pause(order: &Order, every: Duration) -> Report {
+pub fn pause(order: &SiegePlan, every: Duration) -> SiegeReport {
     let (mut siege, mut random) = begin("pause", order);
     let pauses = siege.disturb(|siege| {
         let start = Instant::now();

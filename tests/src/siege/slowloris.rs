@@ -4,7 +4,7 @@
 //! - clients with a good key that send a frame byte by byte, or open every stream and stay silent;
 //! - the same among replicas, by the one of four that is faulty.
 
-use super::{Order, Report, Siege};
+use super::{Siege, SiegePlan, SiegeReport};
 use crate::cluster::Cluster;
 use crate::quic::{BODY_STREAM, RawConnection, To};
 use conclave_crypto::keys::SecretKey;
@@ -51,7 +51,7 @@ struct Done {
 
 /// One endpoint, with the key and the hello for it.
 #[derive(Clone)]
-struct Target {
+struct SlowlorisTarget {
     to: To,
     address: SocketAddr,
     expected: PublicKey,
@@ -83,7 +83,7 @@ impl Slow {
         let _entered = runtime.enter();
         for member in genesis.membership.members.iter().skip(1) {
             for (to, key) in [(To::Clients, &client), (To::Peers, &peer)] {
-                let target = Target::new(to, member, key, cluster_id, &done);
+                let target = SlowlorisTarget::new(to, member, key, cluster_id, &done);
                 let slow = match to {
                     To::Clients => SLOW_CLIENTS,
                     To::Peers => SLOW_PEERS,
@@ -110,7 +110,7 @@ impl Drop for Slow {
     }
 }
 
-impl Target {
+impl SlowlorisTarget {
     fn new(
         to: To,
         member: &Member,
@@ -231,7 +231,7 @@ fn one_way(host: Ipv4Addr, target: SocketAddr, stop: Arc<AtomicBool>) -> SocketA
 /// # Panics
 /// If a check of the siege fails.
 #[must_use]
-pub fn slowloris(order: &Order) -> Report {
+pub fn slowloris(order: &SiegePlan) -> SiegeReport {
     let cluster = Cluster::start_with(&order.setup(1));
     let mut siege = Siege::begin("slowloris", order, cluster);
     siege.cluster.nodes[FAULTY].kill();

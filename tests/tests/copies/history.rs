@@ -4,9 +4,9 @@ use super::{SECRETS, write_odd};
 use crate::sealed::{self, sh};
 use conclave_tests::postgres::Postgres;
 use conclave_tests::shell::Shell;
-use conclave_tests::{Cluster, Outcome, Setup};
+use conclave_tests::{Cluster, CommandOutcome, Setup};
 
-fn once(cluster: &Cluster, postgres: &Postgres, words: &str) -> Outcome {
+fn once(cluster: &Cluster, postgres: &Postgres, words: &str) -> CommandOutcome {
     sh(cluster, &format!("client 1 mirror {words} --history --no-follow --to '{}'", postgres.url()))
 }
 

@@ -5,7 +5,7 @@ use crate::sealed::{self, sh};
 use conclave_tests::hosts::Network;
 use conclave_tests::postgres::Postgres;
 use conclave_tests::shell::Shell;
-use conclave_tests::{Cluster, Outcome, Running, Setup};
+use conclave_tests::{Cluster, CommandOutcome, Running, Setup};
 use rustix::process::Signal;
 
 /// Starts a mirror of this prefix, and waits until it is current.
@@ -17,7 +17,7 @@ fn follow(cluster: &Cluster, postgres: &Postgres, prefix: &str) -> Running {
     mirror
 }
 
-fn once(cluster: &Cluster, postgres: &Postgres, words: &str) -> Outcome {
+fn once(cluster: &Cluster, postgres: &Postgres, words: &str) -> CommandOutcome {
     sh(cluster, &format!("client 1 mirror {words} --no-follow --to '{}'", postgres.url()))
 }
 

@@ -3,7 +3,7 @@
 mod agent;
 mod passphrase;
 
-use conclave_tests::command::{self, Outcome};
+use conclave_tests::command::{self, CommandOutcome};
 use conclave_tests::{Cluster, Running, binaries, wait};
 use std::fs;
 use std::path::Path;
@@ -25,13 +25,13 @@ impl User {
     }
 
     #[track_caller]
-    fn run(&self, line: &str) -> Outcome {
+    fn run(&self, line: &str) -> CommandOutcome {
         command::run(Path::new("env"), self.arguments(line))
     }
 
     /// Runs a line on a terminal of its own, on which this is typed.
     #[track_caller]
-    fn types(&self, line: &str, typed: &str) -> Outcome {
+    fn types(&self, line: &str, typed: &str) -> CommandOutcome {
         let arguments = self.arguments(&format!("script -qec '{line}' /dev/null"));
         command::run_with_input(Path::new("env"), arguments, typed, wait::DEADLINE)
     }

@@ -4,7 +4,7 @@
 
 use super::{page, rows};
 use conclave_tests::hosts::Network;
-use conclave_tests::shell::{Running, Shell, blocks, matches};
+use conclave_tests::shell::{RunningNode, Shell, blocks, matches};
 use std::fs;
 use tempfile::TempDir;
 
@@ -13,7 +13,7 @@ const NEWCOMER: &str = "Bank";
 
 /// Two machines for each founder and for a newcomer. They share only the directory `exchange`.
 pub(super) struct Machines {
-    pub(super) nodes: Vec<Running>,
+    pub(super) nodes: Vec<RunningNode>,
     pub(super) servers: Vec<Shell>,
     pub(super) workstations: Vec<Shell>,
     /// The output of the blocks that warned of something.

@@ -1,6 +1,6 @@
 //! Resumed imports of sealed values.
 
-use conclave_client::cli::import::pipeline::Progress;
+use conclave_client::cli::import::pipeline::ImportProgress;
 use conclave_records::Record;
 use conclave_tests::Setup;
 
@@ -31,7 +31,8 @@ fn resume_notices_a_corrected_sealed_value_whatever_secrets_the_seal_has_had() {
 fn progress_of_release_0_8_is_resumed_if_the_ledger_has_the_sealed_values() {
     let cluster = start(Setup::default());
     let key_only = Record { line: 1, key: b"deals/1".into(), value: Vec::new() };
-    let progress = String::from_utf8(Progress::start().after(&key_only).encode()).expect("JSON");
+    let progress =
+        String::from_utf8(ImportProgress::start().after(&key_only).encode()).expect("JSON");
     let script =
         format!("client 0 put deals/1 4100; client 2 put _import/deals.jsonl '{progress}'");
     sh(&cluster, &script).succeeds();

@@ -15,7 +15,7 @@ mod secret_fields;
 mod takeover;
 
 use conclave_tests::shell::Shell;
-use conclave_tests::{Cluster, Outcome, Running, Setup, binaries};
+use conclave_tests::{Cluster, CommandOutcome, Running, Setup, binaries};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
@@ -40,7 +40,7 @@ pub(crate) fn hand_out(cluster: &Cluster, id: usize) {
 
 /// Runs a script beside the cluster's homes. In it `owner N` and `client N` run `conclave` with those homes, `pass MOTION` gets
 /// three votes, and `join HOME ORGANIZATION` makes the home of a new key.
-pub(crate) fn sh(cluster: &Cluster, script: &str) -> Outcome {
+pub(crate) fn sh(cluster: &Cluster, script: &str) -> CommandOutcome {
     const FUNCTIONS: &str = r#"
         owner() { home=net/node$1/owner; shift; conclave --home $home "$@"; }
         client() { home=net/client$1; shift; conclave --home $home "$@"; }

@@ -1,7 +1,7 @@
 //! The secret rate of the invoices' bids, on every path by which an input leaves a client.
 
 use conclave_client::{ApplicationError, Client, ClientHome};
-use conclave_protocol::applications::Kind;
+use conclave_protocol::applications::RequestKind;
 use conclave_protocol::frames::read_wire::Consistency;
 use conclave_tests::{Cluster, Running, Setup, http, wait};
 use serde_json::{Value, json};
@@ -108,7 +108,7 @@ fn no_path_sends_a_plain_or_mistyped_secret() {
                 "{error}"
             );
         }
-        let words = client.explain(Kind::Call, "invoices", &plain).await.expect("words");
+        let words = client.explain(RequestKind::Call, "invoices", &plain).await.expect("words");
         assert!(words.contains("with_wrap") && !words.contains(SECRET), "{words}");
     });
 

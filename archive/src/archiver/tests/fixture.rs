@@ -2,7 +2,8 @@
 
 use crate::archiver::PROBE_INTERVAL;
 use crate::{
-    Access, Archive, ArchiveError, Archiver, Bookmark, Known, Memory, Schedule, Store, Verified,
+    Access, Archive, ArchiveError, Archiver, Bookmark, Memory, PriorKnowledge, Schedule, Store,
+    Verified,
 };
 use conclave_config::archive::Location;
 use conclave_consensus::host::{LedgerHost, LedgerOutput, LedgerTask};
@@ -20,7 +21,7 @@ use conclave_protocol::join::Join;
 use conclave_protocol::kv::Transaction;
 use conclave_protocol::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
 use conclave_protocol::message::{
-    Batch, Change, Checkpoint, CheckpointCertificate, CheckpointVote, Request, RequestBody,
+    Batch, BatchChange, Checkpoint, CheckpointCertificate, CheckpointVote, Request, RequestBody,
     SignedRequest,
 };
 use conclave_protocol::types::{Epoch, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp};
@@ -120,14 +121,14 @@ impl Folder {
     }
 
     pub(super) fn verify(&self, bookmark: Option<&Bookmark>) -> Result<Verified, ArchiveError> {
-        let known = Known { bookmark, ..Known::default() };
+        let known = PriorKnowledge { bookmark, ..PriorKnowledge::default() };
         crate::verify(&mut self.open(), &self.genesis, known, &|_, _| {})
     }
 
     /// Verifies it as the command does, which compares it with the last passed check.
     pub(super) fn check(&self, bookmark: Option<&Bookmark>) -> Result<Verified, ArchiveError> {
         let (mut archive, memory) = (Archive::open(self.store(), &self.genesis)?, self.memory());
-        let known = Known { memory: Some(&memory), bookmark, pins: &[] };
+        let known = PriorKnowledge { memory: Some(&memory), bookmark, pins: &[] };
         let verified = crate::verify(&mut archive, &self.genesis, known, &|_, _| {})?;
         memory.keep(&verified.bookmark.seen()).unwrap();
         Ok(verified)
@@ -252,7 +253,10 @@ impl Replica {
             if height == SWITCH {
                 let consents = (0..4).map(|id| consent(id, &self.genesis)).collect();
                 self.append(
-                    Some(Change::Version(Switch { version: ClusterVersion::NEWEST, consents })),
+                    Some(BatchChange::Version(Switch {
+                        version: ClusterVersion::NEWEST,
+                        consents,
+                    })),
                     None,
                 );
             } else if !self.open_session(client) {
@@ -283,7 +287,7 @@ impl Replica {
             Operation::ChangeReplica { replica, key, address: None, client_address: None }.encode(),
         );
         let pending = self.host.executor().roster().pending.remove(0);
-        self.append(Some(Change::Configure(pending)), None);
+        self.append(Some(BatchChange::Configure(pending)), None);
         self.voters[usize::from(id)] += 4;
     }
 
@@ -311,7 +315,7 @@ impl Replica {
         );
     }
 
-    fn append(&mut self, change: Option<Change>, request: Option<(u8, RequestBody)>) {
+    fn append(&mut self, change: Option<BatchChange>, request: Option<(u8, RequestBody)>) {
         let (height, epoch) =
             (self.height() + 1, self.host.executor().registry().membership().epoch);
         let signed = request.map(|(seed, body)| {

@@ -5,7 +5,7 @@
 
 use super::fixture::{Folder, Replica};
 use crate::layout::{self, SEGMENT_ENDING};
-use crate::{Archive, Bookmark, Listed, Segment, Step};
+use crate::{Archive, Bookmark, ListedObject, ReplayBlock, Segment};
 use conclave_crypto::Digest;
 use conclave_ledger::executor::Replay;
 use conclave_ledger::kv::KeyValueStore;
@@ -257,7 +257,7 @@ impl Life {
 fn replay(
     archive: &mut Archive,
     genesis: &Genesis,
-    start: Option<Listed>,
+    start: Option<ListedObject>,
     end: Sequence,
 ) -> Replay<MemoryStorage, KeyValueStore> {
     let mut state = Replay::new(MemoryStorage::new(), KeyValueStore, genesis).unwrap();
@@ -273,9 +273,10 @@ fn replay(
         .unwrap();
         assert!(state.begin_at(&summary.target, &*restored.snapshot().unwrap()).unwrap());
     }
-    let executed = archive.steps((state.height(), end), |Step { block, certificate, .. }| {
-        state.execute(block, certificate).unwrap().map_or(Ok(()), Err)
-    });
+    let executed =
+        archive.steps((state.height(), end), |ReplayBlock { block, certificate, .. }| {
+            state.execute(block, certificate).unwrap().map_or(Ok(()), Err)
+        });
     assert_eq!(executed, Ok(Ok(())));
     state
 }

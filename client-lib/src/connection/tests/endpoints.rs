@@ -2,7 +2,7 @@
 //! it.
 
 use super::super::*;
-use crate::connection::{Down, Inbound, Link, Mismatch, Reporter, Target, open};
+use crate::connection::{ConnectTarget, Down, Inbound, Link, Mismatch, Reporter, open};
 use crate::socket::Sockets;
 use conclave_config::dial::{Host, system_resolver};
 use conclave_crypto::digest::Digest;
@@ -100,9 +100,9 @@ async fn greet(connection: &Connection, expected: &Hello, slow: Option<Slow>) {
     connection.closed().await;
 }
 
-fn target(address: &str, client: u8, replica: u8) -> Target {
+fn target(address: &str, client: u8, replica: u8) -> ConnectTarget {
     let config = |alpn| client_config(&key(client), key(replica).public(), alpn).unwrap();
-    Target {
+    ConnectTarget {
         replica: ReplicaId(0),
         address: address.to_owned(),
         resolver: system_resolver(),
@@ -114,7 +114,7 @@ fn target(address: &str, client: u8, replica: u8) -> Target {
     }
 }
 
-async fn connected(target: &Target) -> Result<(), Down> {
+async fn connected(target: &ConnectTarget) -> Result<(), Down> {
     let mut host = Host::new(&target.address, Arc::clone(&target.resolver));
     open(target, &Sockets::default(), &mut host).await.map(|_| ())
 }

@@ -1,6 +1,6 @@
 //! Reads requests from JSON.
 
-use conclave_protocol::json_outline::Part;
+use conclave_protocol::json_outline::JsonPart;
 use conclave_protocol::kv::call::NESTING_MAX;
 use data_encoding::BASE64_NOPAD;
 use std::collections::BTreeMap;
@@ -29,7 +29,7 @@ pub(crate) trait FromJson: Sized {
     fn from_json(body: &[u8]) -> Result<Self, Status> {
         let body = if body.trim_ascii().is_empty() { b"{}" } else { body };
         let json = serde_json::from_slice(body).map_err(no_object)?;
-        Self::from_fields(&Fields::of(&Part::of(json), 0)?)
+        Self::from_fields(&Fields::of(&JsonPart::of(json), 0)?)
     }
 }
 
@@ -37,7 +37,7 @@ pub(crate) trait FromJson: Sized {
 /// Unknown fields are ignored.
 pub(crate) struct Fields<'a> {
     /// By their names without underscores and in lower case, since both `range_end` and `rangeEnd` are valid.
-    values: BTreeMap<String, Part<'a>>,
+    values: BTreeMap<String, JsonPart<'a>>,
     /// The number of objects around this one.
     depth: usize,
 }
@@ -129,7 +129,7 @@ impl FromJson for RequestOp {
 }
 
 impl<'a> Fields<'a> {
-    fn of(object: &Part<'a>, depth: usize) -> Result<Self, Status> {
+    fn of(object: &JsonPart<'a>, depth: usize) -> Result<Self, Status> {
         // Each level of transactions is two objects deep: the operation, and its request.
         if depth > 2 * NESTING_MAX {
             return Err(TOO_MANY_OPS.into());
@@ -140,7 +140,7 @@ impl<'a> Fields<'a> {
     }
 
     /// A field that is present and not null.
-    fn get(&self, name: &str) -> Option<&Part<'a>> {
+    fn get(&self, name: &str) -> Option<&JsonPart<'a>> {
         self.values.get(&folded(name)).filter(|value| value.text() != "null")
     }
 
@@ -206,7 +206,7 @@ impl<'a> Fields<'a> {
         items.iter().map(|item| self.inner(item)).collect()
     }
 
-    fn inner<T: FromJson>(&self, value: &Part<'_>) -> Result<T, Status> {
+    fn inner<T: FromJson>(&self, value: &JsonPart<'_>) -> Result<T, Status> {
         T::from_fields(&Fields::of(value, self.depth + 1)?)
     }
 }

@@ -30,7 +30,7 @@ const SECOND_TTL: Duration = Duration::from_secs(60);
 struct Holder(Child);
 
 /// An order of the first holder.
-struct Order {
+struct HolderOrder {
     job: u32,
     /// It would kill the job in time, unless it is paused too, as on a machine that stalls.
     watchdog: u32,
@@ -81,7 +81,7 @@ impl Story {
     }
 
     /// Starts the first holder, and pauses it after its first order. Also returns the seconds that its lease lasts.
-    async fn pause_a_holder(&self) -> Result<(Holder, Order, u64), Failure> {
+    async fn pause_a_holder(&self) -> Result<(Holder, HolderOrder, u64), Failure> {
         let mut said = String::new();
         for attempt in 0..ATTEMPTS_MAX {
             let ttl_s = (if self.fast { 2 } else { 3 }) << attempt;
@@ -122,7 +122,7 @@ impl Holder {
     }
 
     /// Lets the job give an order.
-    async fn order(&mut self) -> Result<Order, Failure> {
+    async fn order(&mut self) -> Result<HolderOrder, Failure> {
         let silent = || wrong("the job under the lock gives no order".to_owned());
         let (mut input, output) =
             self.0.stdin.take().zip(self.0.stdout.take()).ok_or_else(silent)?;
@@ -141,7 +141,7 @@ impl Holder {
         let path = words.next().ok_or_else(silent)?;
         let receipt = std::fs::read(path);
         let receipt = receipt.map_err(|error| Failure::file("read", path.as_ref(), &error))?;
-        Ok(Order { job, watchdog, receipt })
+        Ok(HolderOrder { job, watchdog, receipt })
     }
 
     /// Waits until it has ended because it lost the lock.

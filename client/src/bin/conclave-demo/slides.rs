@@ -1,7 +1,7 @@
 //! The words of the story on the page. They are for people who do not run servers; the terminal's lines, which are for
 //! those who do, are folded away there. A headline has its emphasis between asterisks.
 
-use conclave_client::cli::for_demo::{Contender, Exhibit, Figure, Outcome, Scene, Slide};
+use conclave_client::cli::for_demo::{Contender, Exhibit, Figure, Scene, Slide, StepOutcome};
 use conclave_client::text::thousands;
 use std::time::Duration;
 
@@ -103,7 +103,7 @@ pub(super) const DECEIT: Slide = slide(
 pub(super) const AUDIENCE: Slide =
     slide(Scene::Faults, "Your turn: break something", "Each button acts on a real process.");
 
-pub(super) fn started() -> Outcome {
+pub(super) fn started() -> StepOutcome {
     outcome(
         "Four organizations keep one ledger, and *none has to trust another*.",
         "Each runs its own replica. A write counts only when three of them have signed it.",
@@ -115,7 +115,7 @@ pub(super) fn started() -> Outcome {
     )
 }
 
-pub(super) fn imported(organization: &str, records: u64, took: Duration) -> Outcome {
+pub(super) fn imported(organization: &str, records: u64, took: Duration) -> StepOutcome {
     outcome(
         format!("{organization} imported *{} shipments*, and all are final.", thousands(records)),
         "Every organization now has its own copy, and none can change it alone.",
@@ -128,10 +128,10 @@ pub(super) fn imported(organization: &str, records: u64, took: Duration) -> Outc
 }
 
 /// `values` has each organization with the value that it read.
-pub(super) fn read(key: &str, values: Vec<(&str, String)>) -> Outcome {
+pub(super) fn read(key: &str, values: Vec<(&str, String)>) -> StepOutcome {
     let figures =
         [proven("4 of 4", "read the same value"), figure("2", "replicas signed each reply")];
-    Outcome {
+    StepOutcome {
         exhibits: readings(key, values),
         ..outcome(
             "Four organizations ask, and *all get the same answer*.",
@@ -142,14 +142,14 @@ pub(super) fn read(key: &str, values: Vec<(&str, String)>) -> Outcome {
 }
 
 /// The first of `voters` proposed the module.
-pub(super) fn deployed(voters: &[&str], digest: &str, bytes: usize) -> Outcome {
+pub(super) fn deployed(voters: &[&str], digest: &str, bytes: usize) -> StepOutcome {
     let exhibit = |(index, voter): (usize, &&str)| Exhibit {
         title: (*voter).to_owned(),
         text: format!("{} version 1 of custody.", if index == 0 { "Proposed" } else { "Approved" }),
         note: format!("Its file has the SHA-256 {digest:.16}…"),
         holds: true,
     };
-    Outcome {
+    StepOutcome {
         exhibits: voters.iter().enumerate().map(exhibit).collect(),
         ..outcome(
             "All four voted for *rules that none of them can bypass*.",
@@ -163,7 +163,11 @@ pub(super) fn deployed(voters: &[&str], digest: &str, bytes: usize) -> Outcome {
     }
 }
 
-pub(super) fn handed_over([giver, taker, thief]: [&str; 3], height: u64, reason: &str) -> Outcome {
+pub(super) fn handed_over(
+    [giver, taker, thief]: [&str; 3],
+    height: u64,
+    reason: &str,
+) -> StepOutcome {
     let exhibits = vec![
         Exhibit {
             title: "The handover succeeds".to_owned(),
@@ -178,7 +182,7 @@ pub(super) fn handed_over([giver, taker, thief]: [&str; 3], height: u64, reason:
             holds: false,
         },
     ];
-    Outcome {
+    StepOutcome {
         exhibits,
         ..outcome(
             "The shipment changed hands, and *the rules refused a theft*.",
@@ -191,7 +195,7 @@ pub(super) fn handed_over([giver, taker, thief]: [&str; 3], height: u64, reason:
     }
 }
 
-pub(super) fn receipt(writer: &str, height: u64, attesters: &str) -> Outcome {
+pub(super) fn receipt(writer: &str, height: u64, attesters: &str) -> StepOutcome {
     let text = |amount| format!("{writer} insures {SHIPMENT} for {amount}.");
     let exhibits = vec![
         Exhibit {
@@ -207,7 +211,7 @@ pub(super) fn receipt(writer: &str, height: u64, attesters: &str) -> Outcome {
             holds: false,
         },
     ];
-    Outcome {
+    StepOutcome {
         exhibits,
         ..outcome(
             "A receipt proves the policy, and *a forged amount fails*.",
@@ -221,8 +225,8 @@ pub(super) fn receipt(writer: &str, height: u64, attesters: &str) -> Outcome {
 }
 
 /// `values` has each organization with the value that it read.
-pub(super) fn sealed(key: &str, values: Vec<(&str, String)>) -> Outcome {
-    Outcome {
+pub(super) fn sealed(key: &str, values: Vec<(&str, String)>) -> StepOutcome {
+    StepOutcome {
         exhibits: readings(key, values),
         ..outcome(
             "All four keep the price, and *only two can read it*.",
@@ -236,7 +240,12 @@ pub(super) fn sealed(key: &str, values: Vec<(&str, String)>) -> Outcome {
 }
 
 /// `next` is the new primary, unless the replicas propose in turn.
-pub(super) fn killed(dead: &str, next: Option<&str>, pause: Duration, written: usize) -> Outcome {
+pub(super) fn killed(
+    dead: &str,
+    next: Option<&str>,
+    pause: Duration,
+    written: usize,
+) -> StepOutcome {
     let (victim, remedy) = match next {
         Some(next) => ("The primary", format!("let {next} lead")),
         None => ("A proposer", "skip its turns".to_owned()),
@@ -252,7 +261,7 @@ pub(super) fn killed(dead: &str, next: Option<&str>, pause: Duration, written: u
     )
 }
 
-pub(super) fn restarted(organization: &str, took: Duration, height: u64) -> Outcome {
+pub(super) fn restarted(organization: &str, took: Duration, height: u64) -> StepOutcome {
     outcome(
         format!("{organization} is back, and *caught up by itself*."),
         "It fetched the blocks that it had missed, and checked the signatures on them.",
@@ -263,7 +272,7 @@ pub(super) fn restarted(organization: &str, took: Duration, height: u64) -> Outc
     )
 }
 
-pub(super) fn wiped(organization: &str, took: Duration, bytes: u64) -> Outcome {
+pub(super) fn wiped(organization: &str, took: Duration, bytes: u64) -> StepOutcome {
     let size = format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20));
     outcome(
         format!("{organization} lost its disk, and *needed no backup*."),
@@ -272,7 +281,7 @@ pub(super) fn wiped(organization: &str, took: Duration, bytes: u64) -> Outcome {
     )
 }
 
-pub(super) fn tampered(organization: &str, height: u64) -> Outcome {
+pub(super) fn tampered(organization: &str, height: u64) -> StepOutcome {
     let exhibits = vec![
         Exhibit {
             title: "Before".to_owned(),
@@ -288,7 +297,7 @@ pub(super) fn tampered(organization: &str, height: u64) -> Outcome {
             holds: false,
         },
     ];
-    Outcome {
+    StepOutcome {
         exhibits,
         ..outcome(
             format!("The past was edited, and *the check names block {}*.", thousands(height)),
@@ -299,7 +308,7 @@ pub(super) fn tampered(organization: &str, height: u64) -> Outcome {
 }
 
 /// `next` is the new primary, unless the replicas propose in turn.
-pub(super) fn lied(liar: &str, next: Option<&str>, holders: usize, written: usize) -> Outcome {
+pub(super) fn lied(liar: &str, next: Option<&str>, holders: usize, written: usize) -> StepOutcome {
     let text = match next {
         Some(next) => format!(
             "As primary it proposed different contents for one block. The others let {next} lead."
@@ -307,7 +316,7 @@ pub(super) fn lied(liar: &str, next: Option<&str>, holders: usize, written: usiz
         None => "In its turn it proposed different contents for one block. At most one of them can become final."
             .to_owned(),
     };
-    Outcome {
+    StepOutcome {
         is_alarming: true,
         ..outcome(
             format!("*{liar} lied*, and its own signatures prove it."),
@@ -321,7 +330,7 @@ pub(super) fn lied(liar: &str, next: Option<&str>, holders: usize, written: usiz
     }
 }
 
-pub(super) fn expelled(liar: &str, newcomer: &str, took: Duration, written: usize) -> Outcome {
+pub(super) fn expelled(liar: &str, newcomer: &str, took: Duration, written: usize) -> StepOutcome {
     outcome(
         format!("The liar is out, and *{newcomer} has its seat*."),
         format!(
@@ -335,7 +344,7 @@ pub(super) fn expelled(liar: &str, newcomer: &str, took: Duration, written: usiz
     )
 }
 
-pub(super) fn revoked(organization: &str) -> Outcome {
+pub(super) fn revoked(organization: &str) -> StepOutcome {
     let exhibits = vec![
         Exhibit {
             title: "With the stolen key".to_owned(),
@@ -350,7 +359,7 @@ pub(super) fn revoked(organization: &str) -> Outcome {
             holds: true,
         },
     ];
-    Outcome {
+    StepOutcome {
         exhibits,
         ..outcome(
             format!("{organization} *revoked a stolen key* by itself."),
@@ -361,7 +370,7 @@ pub(super) fn revoked(organization: &str) -> Outcome {
 }
 
 /// `verified` has the height and the attesters of the receipt from before the changes, and of the one from after them.
-pub(super) fn receipts(verified: &[(u64, String)]) -> Outcome {
+pub(super) fn receipts(verified: &[(u64, String)]) -> StepOutcome {
     let receipts = [
         ("From before the change", format!("insured for {INSURED}")),
         ("From after the change", "released to its buyer".to_owned()),
@@ -374,7 +383,7 @@ pub(super) fn receipts(verified: &[(u64, String)]) -> Outcome {
         note: format!("It is in block {}, and {attesters} attest it.", thousands(*height)),
         holds: true,
     });
-    Outcome {
+    StepOutcome {
         exhibits: exhibits.collect(),
         ..outcome(
             "The members have changed, and *every receipt still holds*.",
@@ -385,7 +394,7 @@ pub(super) fn receipts(verified: &[(u64, String)]) -> Outcome {
 }
 
 /// `holders` and `tokens` are those of the holder that was paused, and of the one after it.
-pub(super) fn fenced(holders: [&str; 2], tokens: [u64; 2], took: Duration) -> Outcome {
+pub(super) fn fenced(holders: [&str; 2], tokens: [u64; 2], took: Duration) -> StepOutcome {
     let [stale, current] = tokens.map(thousands);
     let exhibits = vec![
         Exhibit {
@@ -401,7 +410,7 @@ pub(super) fn fenced(holders: [&str; 2], tokens: [u64; 2], took: Duration) -> Ou
             holds: false,
         },
     ];
-    Outcome {
+    StepOutcome {
         exhibits,
         ..outcome(
             "A frozen program lost its lock, and *its late order fails*.",
@@ -414,7 +423,7 @@ pub(super) fn fenced(holders: [&str; 2], tokens: [u64; 2], took: Duration) -> Ou
     }
 }
 
-pub(super) fn priced(contenders: &[Contender]) -> Outcome {
+pub(super) fn priced(contenders: &[Contender]) -> StepOutcome {
     let text = format!(
         "{}, which many databases use, survives crashes. {} also survive lies, so they sign and check everything.",
         names(contenders, false),
@@ -423,13 +432,13 @@ pub(super) fn priced(contenders: &[Contender]) -> Outcome {
     outcome("Tolerating a liar *has a price*.", text, [])
 }
 
-pub(super) fn deceived(contenders: &[Contender]) -> Outcome {
+pub(super) fn deceived(contenders: &[Contender]) -> StepOutcome {
     let headline = format!(
         "Three leaders told the same lie. *Only {} lost writes.*",
         names(contenders, false)
     );
     let text = "Each told writers that their writes were safe, and told no other replica. Then the confirmed writes were read back.";
-    Outcome { is_alarming: true, ..outcome(headline, text, []) }
+    StepOutcome { is_alarming: true, ..outcome(headline, text, []) }
 }
 
 /// The protocols that tolerate lies, or those that do not.
@@ -438,7 +447,7 @@ fn names(contenders: &[Contender], tolerate_lies: bool) -> String {
     chosen.map(|it| it.protocol).collect::<Vec<_>>().join(" and ")
 }
 
-pub(super) fn skipped(reason: &str) -> Outcome {
+pub(super) fn skipped(reason: &str) -> StepOutcome {
     outcome("This step was *skipped*.", format!("{reason}."), [])
 }
 
@@ -446,12 +455,12 @@ fn outcome(
     headline: impl Into<String>,
     text: impl Into<String>,
     figures: impl Into<Vec<Figure>>,
-) -> Outcome {
-    Outcome {
+) -> StepOutcome {
+    StepOutcome {
         headline: headline.into(),
         text: text.into(),
         figures: figures.into(),
-        ..Outcome::default()
+        ..StepOutcome::default()
     }
 }
 

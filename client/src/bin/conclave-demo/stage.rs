@@ -1,6 +1,8 @@
 //! The output of the demonstration: numbered steps, the result of each, and a table at the end.
 
-use conclave_client::cli::for_demo::{Ask, Board, Contender, Demonstration, Outcome, Slide, Step};
+use conclave_client::cli::for_demo::{
+    Ask, Board, Contender, Demonstration, DemonstrationStep, Slide, StepOutcome,
+};
 use conclave_client::cli::output::{Failure, Table, print};
 use conclave_config::ExitCode;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -23,7 +25,7 @@ struct Screen {
 }
 
 /// The output of the story: on the terminal, and on a page if there is one.
-pub(super) struct Stage {
+pub(super) struct DemoStage {
     steps: usize,
     step: usize,
     started: Instant,
@@ -35,7 +37,7 @@ pub(super) struct Stage {
     steps_begun: watch::Sender<()>,
 }
 
-impl Stage {
+impl DemoStage {
     pub(super) fn new(steps: usize) -> Self {
         let now = Instant::now();
         Self {
@@ -128,7 +130,7 @@ impl Stage {
     fn show_step(&self, number: usize, slide: Slide) {
         self.show(|board| {
             board.next = None;
-            board.steps.push(Step {
+            board.steps.push(DemonstrationStep {
                 number,
                 slide,
                 lines: Vec::new(),
@@ -138,7 +140,7 @@ impl Stage {
         });
     }
 
-    fn change_step(&self, change: impl FnOnce(&mut Step)) {
+    fn change_step(&self, change: impl FnOnce(&mut DemonstrationStep)) {
         self.show(|board| {
             if let Some(step) = board.steps.last_mut() {
                 change(step);
@@ -182,7 +184,7 @@ impl Stage {
     }
 
     /// Ends the step. The page shows `outcome`, and the terminal `result`.
-    pub(super) fn done(&mut self, outcome: Outcome, result: &str) -> Result<(), Failure> {
+    pub(super) fn done(&mut self, outcome: StepOutcome, result: &str) -> Result<(), Failure> {
         let headline = outcome.headline.replace('*', "");
         self.change_step(|step| step.outcome = Some(outcome));
         let seconds = format!("{:.1} s", self.step_started.elapsed().as_secs_f64());

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use super::slides;
-use super::stage::Stage;
+use super::stage::DemoStage;
 use super::traffic::Traffic;
 
 /// The organizations, each of which runs a replica.
@@ -32,7 +32,7 @@ pub(super) struct Story {
     pub(super) directory: PathBuf,
     pub(super) protocol: EngineKind,
     pub(super) fast: bool,
-    pub(super) stage: Stage,
+    pub(super) stage: DemoStage,
     /// The organization of each of the cluster's clients. The newcomer takes the liar's place.
     pub(super) writers: [&'static str; 4],
     /// It runs only while a page tells the story.
@@ -43,7 +43,7 @@ pub(super) struct Story {
 
 impl Story {
     pub(super) fn new(binary: &Path, directory: &Path, protocol: EngineKind, fast: bool) -> Self {
-        let stage = Stage::new(18);
+        let stage = DemoStage::new(18);
         Self {
             binary: binary.to_path_buf(),
             directory: directory.to_path_buf(),

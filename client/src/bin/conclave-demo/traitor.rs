@@ -4,7 +4,7 @@ use conclave_client::cli::for_demo::{Cluster, Writers, check_evidence, find_prog
 use conclave_client::cli::output::Failure;
 use conclave_client::text::thousands;
 use conclave_config::genesis;
-use conclave_protocol::evidence::Proven;
+use conclave_protocol::evidence::ProvenEvidence;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -148,7 +148,7 @@ impl Story {
 }
 
 /// Checks every evidence file of the other replicas offline. Returns what one of them proves, and how many replicas have one.
-fn check_files(cluster: &Cluster, traitor: usize) -> Result<(Proven, usize), Failure> {
+fn check_files(cluster: &Cluster, traitor: usize) -> Result<(ProvenEvidence, usize), Failure> {
     let genesis = genesis::load(&cluster.genesis)?;
     let mut proofs = BTreeMap::new();
     for (id, node) in cluster.nodes.iter().enumerate().filter(|(id, _)| *id != traitor) {

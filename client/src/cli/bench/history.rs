@@ -13,7 +13,7 @@ use std::time::Instant;
 
 /// One operation as a checker reads it.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Entry {
+pub struct HistoryEntry {
     /// The number of the closed loop that called the operation.
     pub client: u32,
     /// `put`, `get`, `delete` or `cas`.
@@ -36,7 +36,7 @@ pub struct Entry {
     pub height: Option<u64>,
 }
 
-impl Entry {
+impl HistoryEntry {
     /// Carries out the operation that the entry describes, and records its outcome in the entry. Returns the value that
     /// the key is then known to hold. `clock` returns nanoseconds.
     ///
@@ -125,7 +125,7 @@ impl History {
     ///
     /// # Errors
     /// When the file cannot be written.
-    pub fn write(&mut self, entry: &Entry) -> io::Result<()> {
+    pub fn write(&mut self, entry: &HistoryEntry) -> io::Result<()> {
         serde_json::to_writer(&mut self.file, entry)?;
         self.file.write_all(b"\n")
     }
@@ -148,8 +148,13 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("history");
         let mut history = History::create(&path, Instant::now()).unwrap();
-        let entry =
-            Entry { client: 3, op: "cas", key: "k".into(), result: "unknown", ..Entry::default() };
+        let entry = HistoryEntry {
+            client: 3,
+            op: "cas",
+            key: "k".into(),
+            result: "unknown",
+            ..HistoryEntry::default()
+        };
         history.write(&entry).unwrap();
         history.flush().unwrap();
         assert_eq!(

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 use super::load::Load;
-use super::progress::Progress;
+use super::progress::LoadProgress;
 use super::recorder::Window;
-use super::usage::Usage;
+use super::usage::UsageSample;
 
 /// The length of every interval but the last, which ends with the load.
 const LENGTH: Duration = Duration::from_secs(10);
@@ -38,8 +38,8 @@ pub(super) struct Interval {
 /// The state of a load and of the replicas at the boundary between two intervals.
 struct Sample {
     elapsed: Duration,
-    progress: Progress,
-    usage: Usage,
+    progress: LoadProgress,
+    usage: UsageSample,
 }
 
 /// Watches a load from its start until `ended` resolves, and returns its intervals. If there are several, each is
@@ -54,7 +54,7 @@ pub(super) async fn watch(
     let sample = async || Sample {
         elapsed: window.start.elapsed(),
         progress: load.next_interval(),
-        usage: Usage::read(client).await,
+        usage: UsageSample::read(client).await,
     };
     // Waits for that moment, and returns whether the load still runs then. Past the window it waits for the load's end.
     let mut runs_at = async |moment: Instant| {
@@ -64,7 +64,7 @@ pub(super) async fn watch(
         }
     };
     let mut intervals = Vec::new();
-    let mut first_view = Usage::read(client).await.view;
+    let mut first_view = UsageSample::read(client).await.view;
     let mut boundary = window.start;
     let mut running = runs_at(boundary).await;
     let mut before = sample().await;
@@ -87,7 +87,7 @@ pub(super) async fn watch(
 impl Interval {
     fn between(before: &Sample, after: &Sample, first_view: Option<u64>) -> Self {
         let rounded = |value: f64| (value * 1000.0).round() / 1000.0;
-        let Progress { total, operations, longest_wait } = after.progress;
+        let LoadProgress { total, operations, longest_wait } = after.progress;
         let seconds = after.elapsed.saturating_sub(before.elapsed).as_secs_f64();
         let used = before.usage.used(&after.usage).filter(|_| operations > 0);
         Self {
@@ -132,15 +132,18 @@ mod tests {
 
     #[test]
     fn a_line_has_the_rate_of_its_own_interval_and_a_dash_for_what_is_unknown() {
-        let idle =
-            |elapsed| Sample { elapsed, progress: Progress::default(), usage: Usage::default() };
+        let idle = |elapsed| Sample {
+            elapsed,
+            progress: LoadProgress::default(),
+            usage: UsageSample::default(),
+        };
         let mut after = idle(LENGTH * 2);
         assert_eq!(
             words(&idle(LENGTH), &after),
             "20 s 0 puts 0 puts/s longest wait - ms view changes - CPU - µs/put RSS - MiB"
         );
         let longest_wait = Some(Duration::from_millis(440));
-        after.progress = Progress { total: 70_000, operations: 20_000, longest_wait };
+        after.progress = LoadProgress { total: 70_000, operations: 20_000, longest_wait };
         (after.usage.view, after.usage.rss_bytes_max) = (Some(5), Some(300 << 20));
         assert_eq!(
             words(&idle(LENGTH), &after),

@@ -11,8 +11,8 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::history::History;
-use super::progress::Progress;
-use super::recorder::{Ended, Recorder, Window};
+use super::progress::LoadProgress;
+use super::recorder::{Recorder, TxnOutcome, Window};
 use super::schedule::{Schedule, pace_while};
 use super::workload::Workload;
 use crate::cli::output::Failure;
@@ -29,16 +29,16 @@ const SEEN_MAX: usize = 4096;
 
 /// A load with its measurements.
 #[derive(Clone)]
-pub(super) struct Load(Arc<Shared>);
+pub(super) struct Load(Arc<LoadState>);
 
-struct Shared {
+struct LoadState {
     /// The loops take these in turn.
     identities: Vec<Client>,
     workload: Workload,
     window: Window,
     keys: u32,
     recorder: Mutex<Recorder>,
-    progress: Mutex<Progress>,
+    progress: Mutex<LoadProgress>,
     history: Option<Mutex<History>>,
     failures: Mutex<Failures>,
     /// Set to end the load early, because every transaction would be refused or the history cannot
@@ -69,7 +69,7 @@ impl Load {
         history: Option<History>,
         keys: u32,
     ) -> Self {
-        Self(Arc::new(Shared {
+        Self(Arc::new(LoadState {
             identities,
             workload,
             window,
@@ -141,7 +141,7 @@ impl Load {
     }
 
     /// Returns the progress so far, and begins a new interval.
-    pub(super) fn next_interval(&self) -> Progress {
+    pub(super) fn next_interval(&self) -> LoadProgress {
         self.0.progress.lock().next_interval()
     }
 
@@ -222,7 +222,7 @@ impl From<ApplicationError> for Failed {
 /// The keys' values as one client last saw them.
 type Seen = HashMap<String, String>;
 
-impl Shared {
+impl LoadState {
     fn stopped(&self) -> bool {
         self.stop.load(Ordering::Relaxed)
     }
@@ -247,7 +247,7 @@ impl Shared {
         } else {
             identity.transact(&self.workload.puts()).await.map(drop).map_err(Failed::from)
         };
-        let ended = if outcome.is_ok() { Ended::Committed } else { Ended::Failed };
+        let ended = if outcome.is_ok() { TxnOutcome::Committed } else { TxnOutcome::Failed };
         let operations = self.workload.operations();
         let now = Instant::now();
         self.recorder.lock().record(intended, now, operations, ended);

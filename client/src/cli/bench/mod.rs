@@ -34,8 +34,8 @@ use identities::{IDENTITIES_MAX, spread};
 use load::{Load, prepare};
 use profile::note_build;
 use recorder::Window;
-use report::Report;
-use usage::Usage;
+use report::BenchReport;
+use usage::UsageSample;
 use workload::{Keys, Workload, numbered};
 
 /// Arguments of `bench`.
@@ -168,7 +168,7 @@ impl Bench {
         client: &Client,
         consistency: Consistency,
         common: &Common,
-    ) -> Result<Report, Failure> {
+    ) -> Result<BenchReport, Failure> {
         prepare(client, self.size).await?;
         note_build();
         let measure = async |senders: Vec<Client>| {
@@ -179,7 +179,7 @@ impl Bench {
     }
 
     /// Runs the load on `senders`, and watches the replicas through `client`.
-    async fn measure(&self, client: &Client, senders: Vec<Client>) -> Result<Report, Failure> {
+    async fn measure(&self, client: &Client, senders: Vec<Client>) -> Result<BenchReport, Failure> {
         let workload = match self.reads {
             Some(_) => {
                 let write = async |puts| client.transact(&puts).await.map(drop);
@@ -210,7 +210,7 @@ impl Bench {
                 Some(rate) => load.open(self.clients, rate).await,
             }
             drop(running);
-            Usage::under(&load, client).await
+            UsageSample::under(&load, client).await
         };
         let puts = self.reads.is_none() && self.history.is_none() && self.call.is_empty();
         let unit = if puts { "put" } else { "op" };
@@ -218,13 +218,13 @@ impl Bench {
             tokio::join!(run, intervals::watch(client, &load, window, unit, ended));
         let before = usage.await.unwrap_or_default();
         let ended = load.finish()?;
-        Ok(Report::new(self, client, ended, &before, &after, intervals))
+        Ok(BenchReport::new(self, client, ended, &before, &after, intervals))
     }
 }
 
-async fn usage_at(client: Client, load: Load, start: Instant) -> Usage {
+async fn usage_at(client: Client, load: Load, start: Instant) -> UsageSample {
     tokio::time::sleep_until(start.into()).await;
-    Usage::under(&load, &client).await
+    UsageSample::under(&load, &client).await
 }
 
 fn parse_rate(text: &str) -> Result<f64, String> {

@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
-use super::recorder::Ended;
+use super::recorder::TxnOutcome;
 
 /// The progress of a load so far.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Progress {
+pub(super) struct LoadProgress {
     /// Operations committed since the load began, which includes the warm-up.
     pub(super) total: u64,
     /// Operations committed in this interval.
@@ -18,10 +18,10 @@ pub(super) struct Progress {
     pub(super) longest_wait: Option<Duration>,
 }
 
-impl Progress {
+impl LoadProgress {
     /// Records the end of a transaction.
-    pub(super) fn record(&mut self, wait: Duration, operations: u64, ended: Ended) {
-        if ended == Ended::Committed {
+    pub(super) fn record(&mut self, wait: Duration, operations: u64, ended: TxnOutcome) {
+        if ended == TxnOutcome::Committed {
             self.total += operations;
             self.operations += operations;
         }
@@ -41,11 +41,14 @@ mod tests {
     #[test]
     fn only_the_total_carries_over_and_a_failure_counts_only_as_a_wait() {
         let second = Duration::from_secs(1);
-        let mut progress = Progress::default();
-        progress.record(second * 9, 100, Ended::Failed);
-        progress.record(second, 100, Ended::Committed);
-        let first = Progress { total: 100, operations: 100, longest_wait: Some(second * 9) };
+        let mut progress = LoadProgress::default();
+        progress.record(second * 9, 100, TxnOutcome::Failed);
+        progress.record(second, 100, TxnOutcome::Committed);
+        let first = LoadProgress { total: 100, operations: 100, longest_wait: Some(second * 9) };
         assert_eq!(progress.next_interval(), first);
-        assert_eq!(progress.next_interval(), Progress { total: 100, ..Progress::default() });
+        assert_eq!(
+            progress.next_interval(),
+            LoadProgress { total: 100, ..LoadProgress::default() }
+        );
     }
 }

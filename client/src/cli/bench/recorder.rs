@@ -33,7 +33,7 @@ impl Window {
 
 /// The outcome of one transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ended {
+pub enum TxnOutcome {
     /// Final and proven.
     Committed,
     /// Refused, or not answered in time.
@@ -69,18 +69,18 @@ impl Recorder {
     }
 
     /// Records the end of a transaction of `operations` operations.
-    pub fn record(&mut self, intended: Instant, now: Instant, operations: u64, ended: Ended) {
+    pub fn record(&mut self, intended: Instant, now: Instant, operations: u64, ended: TxnOutcome) {
         if !self.window.counts(intended) {
             return;
         }
         match ended {
-            Ended::Committed => {
+            TxnOutcome::Committed => {
                 self.operations += operations;
                 self.committed += 1;
                 self.latencies.record(now.saturating_duration_since(intended));
                 self.last = self.last.max(now);
             }
-            Ended::Failed => self.errors += 1,
+            TxnOutcome::Failed => self.errors += 1,
         }
     }
 
@@ -164,7 +164,7 @@ mod tests {
         let now = Instant::now();
         let mut recorder = Recorder::new(Window::new(now, MS * 100, MS * 1000));
         for (intended, completed) in [(50, 150), (100, 200), (1099, 1500), (1100, 1101)] {
-            recorder.record(now + MS * intended, now + MS * completed, 3, Ended::Committed);
+            recorder.record(now + MS * intended, now + MS * completed, 3, TxnOutcome::Committed);
         }
         assert_eq!((recorder.operations(), recorder.latencies().count()), (6, 2));
         // The last answer came 400 ms after the end, and the rate includes that time.
@@ -176,7 +176,7 @@ mod tests {
     fn failures_are_counted_and_have_no_latency() {
         let now = Instant::now();
         let mut recorder = Recorder::new(Window::new(now, Duration::ZERO, MS * 1000));
-        recorder.record(now, now + MS, 1, Ended::Failed);
+        recorder.record(now, now + MS, 1, TxnOutcome::Failed);
         assert_eq!((recorder.errors(), recorder.latencies().count()), (1, 0));
         assert_eq!(recorder.elapsed(), MS * 1000);
     }
@@ -196,7 +196,7 @@ mod tests {
         for index in 0..100 {
             let intended = schedule.start_of(index);
             free = answered_at(free.max(intended - now));
-            recorder.record(intended, now + free, 1, Ended::Committed);
+            recorder.record(intended, now + free, 1, TxnOutcome::Committed);
         }
         // Half of the operations are due during the stall, and wait a quarter of a second on average.
         assert_eq!(recorder.operations(), 100);
@@ -218,10 +218,10 @@ mod tests {
     fn a_measurement_fails_by_its_transactions_however_many_operations_they_have() {
         let now = Instant::now();
         let mut recorder = Recorder::new(Window::new(now, Duration::ZERO, Duration::from_secs(1)));
-        recorder.record(now, now, 100, Ended::Committed);
-        recorder.record(now, now, 100, Ended::Failed);
+        recorder.record(now, now, 100, TxnOutcome::Committed);
+        recorder.record(now, now, 100, TxnOutcome::Failed);
         assert!(recorder.verdict(None).is_ok());
-        recorder.record(now, now, 100, Ended::Failed);
+        recorder.record(now, now, 100, TxnOutcome::Failed);
         let failure = recorder.verdict(Some("no reply")).unwrap_err();
         assert_eq!(failure.message, "2 of 3 transactions failed, the first with: no reply");
     }

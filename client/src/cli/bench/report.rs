@@ -12,12 +12,12 @@ use super::intervals::Interval;
 use super::load::Measured;
 use super::profile::BUILD;
 use super::recorder::Recorder;
-use super::usage::{Counters, Usage};
+use super::usage::{Counters, UsageSample};
 use super::workload::Keys;
 use crate::cli::output::{Failure, Table, print, print_json, warn};
 
 /// A finished measurement.
-pub(super) struct Report {
+pub(super) struct BenchReport {
     recorder: Recorder,
     first_failure: Option<String>,
     protocol: String,
@@ -40,13 +40,13 @@ pub(super) struct Report {
     intervals: Vec<Interval>,
 }
 
-impl Report {
+impl BenchReport {
     pub(super) fn new(
         bench: &Bench,
         client: &Client,
         measured: Measured,
-        before: &Usage,
-        after: &Usage,
+        before: &UsageSample,
+        after: &UsageSample,
         intervals: Vec<Interval>,
     ) -> Self {
         let (genesis, sizes) = (client.genesis(), client.epochs().members().sizes());

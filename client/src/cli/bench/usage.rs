@@ -15,7 +15,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 
 /// The resources that the replicas and this client had used at one moment.
 #[derive(Debug, Default, Clone)]
-pub(super) struct Usage {
+pub(super) struct UsageSample {
     replicas: BTreeMap<ReplicaId, Counters>,
     pub(super) client_cpu_ns: Option<u64>,
     /// The highest view that f+1 replicas have reached, so that one replica's claim is not enough.
@@ -33,7 +33,7 @@ pub(super) struct Counters {
     pub(super) bytes_sent: u64,
 }
 
-impl Usage {
+impl UsageSample {
     /// Asks every replica; those that do not answer are left out.
     pub(super) async fn read(client: &Client) -> Self {
         let rows = client.status(PATIENCE).await.unwrap_or_default();
@@ -114,7 +114,7 @@ mod tests {
         let usage = |cpu_us: [u64; 2]| {
             let counters = |cpu_us| Counters { cpu_us, ..Counters::default() };
             let replicas = (0..).map(ReplicaId).zip(cpu_us.map(counters)).collect();
-            Usage { replicas, ..Usage::default() }
+            UsageSample { replicas, ..UsageSample::default() }
         };
         let used = |after| usage([1, 2]).used(&usage(after)).map(|sum| sum.cpu_us);
         assert_eq!(used([4, 7]), Some(8));

@@ -7,7 +7,7 @@ use rand::{Rng as _, RngExt as _};
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::history::Entry;
+use super::history::HistoryEntry;
 
 /// The number of keys that a load of reads writes first.
 const READ_KEYS: u64 = 256;
@@ -163,7 +163,7 @@ impl Workload {
         client: u32,
         keys: u32,
         last_seen: impl Fn(&str) -> Option<String>,
-    ) -> Entry {
+    ) -> HistoryEntry {
         let mut random = rand::rng();
         let key = format!(
             "{}bench/{:016x}/shared/{}",
@@ -180,7 +180,7 @@ impl Workload {
             80..95 => ("cas", Some(value()), last_seen(&key)),
             _ => ("delete", None, None),
         };
-        Entry { client, op, key, value, expected, ..Entry::default() }
+        HistoryEntry { client, op, key, value, expected, ..HistoryEntry::default() }
     }
 }
 

@@ -77,7 +77,7 @@ impl Link {
 
 /// Counts of the packets that the proxies received, by what became of them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Passed {
+pub struct PacketCounts {
     /// Sent on to their receivers.
     pub sent: u64,
     /// Lost on purpose or on a cut link, or because sending them failed.
@@ -117,13 +117,13 @@ pub struct Proxies {
 #[derive(Default)]
 struct SharedLinks {
     links: Mutex<BTreeMap<(usize, usize), Link>>,
-    bottlenecks: Mutex<BTreeMap<End, Bottleneck>>,
+    bottlenecks: Mutex<BTreeMap<LinkEnd, Bottleneck>>,
     counters: Counters,
 }
 
 /// A replica as the sender or the receiver of packets.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum End {
+enum LinkEnd {
     Sender(usize),
     Receiver(usize),
 }
@@ -227,7 +227,7 @@ impl Proxies {
     #[doc(hidden)]
     pub fn limit_bandwidth(&self, replica: usize, bytes_per_second: u32) {
         let limit = |end| (end, Bottleneck { bytes_per_second, busy_until: Instant::now() });
-        let ends = [End::Sender(replica), End::Receiver(replica)];
+        let ends = [LinkEnd::Sender(replica), LinkEnd::Receiver(replica)];
         self.wires.bottlenecks.lock().extend(ends.map(limit));
     }
 
@@ -261,10 +261,10 @@ impl Proxies {
 
     /// The counts of packets so far.
     #[must_use]
-    pub fn passed(&self) -> Passed {
+    pub fn passed(&self) -> PacketCounts {
         let Counters { sent, lost, disturbed, refused } = &self.wires.counters;
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        Passed {
+        PacketCounts {
             sent: read(sent),
             lost: read(lost),
             disturbed: read(disturbed),
@@ -323,7 +323,7 @@ impl SharedLinks {
     fn queue(&self, from: usize, to: usize, bytes: usize) -> Option<Instant> {
         let mut bottlenecks = self.bottlenecks.lock();
         let mut time = Instant::now();
-        for end in [End::Sender(from), End::Receiver(to)] {
+        for end in [LinkEnd::Sender(from), LinkEnd::Receiver(to)] {
             let Some(bottleneck) = bottlenecks.get_mut(&end) else { continue };
             if bottleneck.busy_until > time + QUEUE_TIME_MAX {
                 return None;

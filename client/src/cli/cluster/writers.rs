@@ -16,18 +16,18 @@ const NOTES_MAX: usize = 2_000_000;
 /// A running load.
 pub struct Writers {
     tasks: JoinSet<Result<(), ClientError>>,
-    notes: Arc<Notes>,
+    notes: Arc<WriterState>,
 }
 
 #[derive(Default)]
-struct Notes {
+struct WriterState {
     stop: AtomicBool,
     /// When each write was answered, and how long it took.
     answered: Mutex<Vec<(Instant, Duration)>>,
 }
 
 /// The result of a load.
-pub struct Answered {
+pub struct AnsweredWrites {
     /// The times of the answers, in order.
     times: Vec<Instant>,
     /// The median time that a write took.
@@ -41,7 +41,7 @@ pub struct Answered {
 impl Writers {
     /// Starts writing keys under `prefix`, each once.
     pub fn start(client: &Client, prefix: &str) -> Self {
-        let notes = Arc::new(Notes::default());
+        let notes = Arc::new(WriterState::default());
         let mut tasks = JoinSet::new();
         for writer in 0..WRITERS {
             let (client, notes) = (client.clone(), Arc::clone(&notes));
@@ -71,7 +71,7 @@ impl Writers {
     }
 
     /// Stops the load, once every writer has finished its current write.
-    pub async fn finish(mut self) -> Answered {
+    pub async fn finish(mut self) -> AnsweredWrites {
         self.notes.stop.store(true, Ordering::Relaxed);
         let mut failed = Vec::new();
         while let Some(ended) = self.tasks.join_next().await {
@@ -86,11 +86,11 @@ impl Writers {
         took.sort_unstable();
         let latency = took.get(took.len() / 2).copied().unwrap_or_default();
         times.sort_unstable();
-        Answered { times, latency, failed, ended: Instant::now() }
+        AnsweredWrites { times, latency, failed, ended: Instant::now() }
     }
 }
 
-impl Answered {
+impl AnsweredWrites {
     /// The number of answered writes.
     pub fn count(&self) -> usize {
         self.times.len()
@@ -134,7 +134,7 @@ mod tests {
         let at = |ms: u64| start + Duration::from_millis(ms);
         let times = vec![at(0), at(900), at(1000), at(1010), at(1410), at(1420)];
         let mut answered =
-            Answered { times, latency: Duration::ZERO, failed: Vec::new(), ended: at(9420) };
+            AnsweredWrites { times, latency: Duration::ZERO, failed: Vec::new(), ended: at(9420) };
         assert_eq!(answered.pause_after(at(1005)), Duration::from_millis(400));
         assert_eq!(answered.pause_after(at(0)), Duration::from_millis(900));
         assert_eq!(answered.pause_after(at(2000)), Duration::ZERO);

@@ -4,7 +4,7 @@ use conclave_client_lib::Client;
 use conclave_client_lib::internal::StoredMembers;
 use conclave_protocol::frames::read_wire::Consistency;
 use conclave_protocol::governance::Seating;
-use conclave_protocol::roster::{Learner, Stage};
+use conclave_protocol::roster::{Learner, LearnerStage};
 use conclave_protocol::types::ReplicaId;
 
 use super::{Common, closing};
@@ -17,13 +17,14 @@ pub(crate) async fn connect_to_observer(common: &Common, id: ReplicaId) -> Resul
     let mut stored = StoredMembers::load(&home.config, &home.genesis)?;
     let find = |stored: &StoredMembers| {
         let mut learners = stored.learners().iter();
-        learners.find(|it| it.member.id == id && it.stage == Stage::Observing).cloned()
+        learners.find(|it| it.member.id == id && it.stage == LearnerStage::Observing).cloned()
     };
     if find(&stored).is_none() {
         let client = common.connect()?.with_consistency(Consistency::Stale);
         let admitted = closing(&client, client.overview()).await?.governance.learners.into_values();
         let observers = admitted.filter(|it| it.seating == Seating::Observer);
-        let observers = observers.map(|it| Learner { member: it.member, stage: Stage::Observing });
+        let observers =
+            observers.map(|it| Learner { member: it.member, stage: LearnerStage::Observing });
         stored.set_observers(observers);
         stored.store(&client.epochs());
     }

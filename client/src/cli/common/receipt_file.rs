@@ -58,12 +58,12 @@ impl ReceiptTo {
 /// The destination of the receipt, ready to be written.
 #[derive(Default)]
 pub(crate) struct ReceiptFile {
-    destination: Option<Destination<Opened>>,
+    destination: Option<Destination<OpenReceiptFile>>,
     /// The state with the client's row or the reason why there is none, if the receipt needs that row.
     row: Option<(Client, Result<ProvenState, String>)>,
 }
 
-struct Opened {
+struct OpenReceiptFile {
     path: PathBuf,
     file: File,
     /// Whether the file was created for this receipt and has not been written yet.
@@ -73,7 +73,8 @@ struct Opened {
 impl ReceiptFile {
     pub(crate) async fn open(path: PathBuf) -> Result<Self, Failure> {
         let destination =
-            run_blocking(move || Destination::open(&path, |it| Opened::new(it.into()))).await?;
+            run_blocking(move || Destination::open(&path, |it| OpenReceiptFile::new(it.into())))
+                .await?;
         Ok(Self { destination: Some(destination), row: None })
     }
 
@@ -173,7 +174,7 @@ fn with_row(text: &[u8], state: &ProvenState, genesis: &Genesis) -> Option<Vec<u
     certified.verify(genesis, &[]).ok().map(|_| certified.to_json().into_bytes())
 }
 
-impl Opened {
+impl OpenReceiptFile {
     fn new(path: PathBuf) -> Result<Self, Failure> {
         let created = File::create_new(&path).map(|file| (file, true));
         let opened = match created {
@@ -196,7 +197,7 @@ impl Opened {
     }
 }
 
-impl Drop for Opened {
+impl Drop for OpenReceiptFile {
     fn drop(&mut self) {
         if self.unused {
             // There is no receipt, and an empty file would look like one.

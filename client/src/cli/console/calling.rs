@@ -8,7 +8,7 @@ use conclave_client_lib::secret_fields::{Declaration, Wrap, has_field};
 use conclave_client_lib::text::printable;
 use conclave_client_lib::{ApplicationError, Client, ClientError, Replied};
 use conclave_config::program::terminal::for_terminal;
-use conclave_protocol::applications::{Failure, Kind};
+use conclave_protocol::applications::{Failure, RequestKind};
 use conclave_protocol::outcome::Refusal;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -78,7 +78,7 @@ async fn audiences(client: &Client, own: &str) -> Result<Vec<Audience>, ClientEr
 pub(super) async fn query(State(site): State<Site>, Json(asked): Json<Invocation>) -> Reply {
     let (client, input) = (asked.client(&site), asked.checked_input()?);
     let result = client.query_json(&asked.name, input).await;
-    Ok(Json(result_json(&client, Kind::Query, Some(&asked), result).await?))
+    Ok(Json(result_json(&client, RequestKind::Query, Some(&asked), result).await?))
 }
 
 /// Replies with the idempotency key of a call. Nothing is sent yet, so that the browser can first store the key.
@@ -135,7 +135,7 @@ async fn finding(
         }
         Err(error) => Some(error.to_string()),
     };
-    let outcome = result_json(client, Kind::Call, asked, result).await;
+    let outcome = result_json(client, RequestKind::Call, asked, result).await;
     let outcome = outcome.unwrap_or_else(|error| json!({ "failure": error.to_string() }));
     match failure {
         Some(reason) => Finding::Failed { outcome, reason },
@@ -155,7 +155,7 @@ fn may_have_run(error: &ApplicationError) -> bool {
 /// A reply or a refusal for the page. With the input, a refusal can name the malformed field.
 async fn result_json(
     client: &Client,
-    kind: Kind,
+    kind: RequestKind,
     asked: Option<&Invocation>,
     result: Result<Replied<String>, ApplicationError>,
 ) -> Result<Value, ApplicationError> {

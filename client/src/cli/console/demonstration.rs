@@ -8,7 +8,7 @@ use tokio::sync::{mpsc, watch};
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Board {
     /// The steps that have begun. The page can go back to any of them.
-    pub steps: Vec<Step>,
+    pub steps: Vec<DemonstrationStep>,
     /// The number of the last step.
     pub total: usize,
     /// The title of the step that waits for the audience.
@@ -25,7 +25,7 @@ pub struct Board {
 
 /// A step of the story that has begun.
 #[derive(Clone, Debug, Serialize)]
-pub struct Step {
+pub struct DemonstrationStep {
     /// Its number, from 1. Steps that were skipped leave a gap.
     pub number: usize,
     /// The part that is known before it runs.
@@ -35,7 +35,7 @@ pub struct Step {
     /// The contents of [`Scene::Comparison`], as far as they are measured.
     pub contenders: Vec<Contender>,
     /// Its result; `None` while it runs.
-    pub outcome: Option<Outcome>,
+    pub outcome: Option<StepOutcome>,
 }
 
 /// The screen of a step while it runs.
@@ -73,7 +73,7 @@ pub enum Scene {
 
 /// The result of a step.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Outcome {
+pub struct StepOutcome {
     /// The result in one sentence, with its emphasis between asterisks.
     pub headline: String,
     /// Whether the emphasis is on something bad.

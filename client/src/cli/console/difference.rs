@@ -11,7 +11,7 @@ const ALIGNED_WORDS_MAX: usize = 160;
 /// Says how a part of a value has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Part {
+pub(super) enum DifferenceKind {
     Same,
     /// It was added, or took the place of something else.
     New,
@@ -20,25 +20,27 @@ pub(super) enum Part {
 }
 
 /// The parts of `new` in order, with the removed ones between them. `None` if the values share no word.
-pub(super) fn difference(old: &[u8], new: &[u8]) -> Option<Vec<(Part, Vec<u8>)>> {
+pub(super) fn difference(old: &[u8], new: &[u8]) -> Option<Vec<(DifferenceKind, Vec<u8>)>> {
     let (old, new) = (words(old), words(new));
     let start = old.iter().zip(&new).take_while(|(a, b)| a == b).count();
     let ends = old[start..].iter().rev().zip(new[start..].iter().rev());
     let end = ends.take_while(|(a, b)| a == b).count();
-    let before = new[..start].iter().map(|word| (Part::Same, *word));
+    let before = new[..start].iter().map(|word| (DifferenceKind::Same, *word));
     let between = align(&old[start..old.len() - end], &new[start..new.len() - end]);
-    let after = new[new.len() - end..].iter().map(|word| (Part::Same, *word));
-    let mut parts: Vec<(Part, Vec<u8>)> = Vec::new();
+    let after = new[new.len() - end..].iter().map(|word| (DifferenceKind::Same, *word));
+    let mut parts: Vec<(DifferenceKind, Vec<u8>)> = Vec::new();
     for (part, word) in before.chain(between).chain(after) {
         parts.pop_if(|(last, bytes)| {
-            (*last, part) == (Part::Removed, Part::New) && words(bytes).len() == 1
+            (*last, part) == (DifferenceKind::Removed, DifferenceKind::New)
+                && words(bytes).len() == 1
         });
         match parts.last_mut() {
             Some((last, bytes)) if *last == part => bytes.extend(word),
             Some(_) | None => parts.push((part, word.to_vec())),
         }
     }
-    let shares = parts.iter().any(|(part, it)| *part == Part::Same && it.iter().any(is_letter));
+    let shares =
+        parts.iter().any(|(part, it)| *part == DifferenceKind::Same && it.iter().any(is_letter));
     shares.then_some(parts)
 }
 
@@ -48,7 +50,7 @@ pub(super) fn boundary(bytes: &[u8], at: usize) -> usize {
 }
 
 /// Aligns two lists of words by their longest common subsequence.
-fn align<'a>(old: &[&'a [u8]], new: &[&'a [u8]]) -> Vec<(Part, &'a [u8])> {
+fn align<'a>(old: &[&'a [u8]], new: &[&'a [u8]]) -> Vec<(DifferenceKind, &'a [u8])> {
     let (mut aligned, mut i, mut j) = (Vec::new(), 0, 0);
     if old.len().max(new.len()) <= ALIGNED_WORDS_MAX {
         // `common[i][j]` counts the bytes that `old[i..]` and `new[j..]` share, so a name outweighs punctuation.
@@ -61,19 +63,19 @@ fn align<'a>(old: &[&'a [u8]], new: &[&'a [u8]]) -> Vec<(Part, &'a [u8])> {
         }
         while i < old.len() && j < new.len() {
             let (part, word) = if old[i] == new[j] {
-                (Part::Same, new[j])
+                (DifferenceKind::Same, new[j])
             } else if common[i + 1][j] >= common[i][j + 1] {
-                (Part::Removed, old[i])
+                (DifferenceKind::Removed, old[i])
             } else {
-                (Part::New, new[j])
+                (DifferenceKind::New, new[j])
             };
             aligned.push((part, word));
-            i += usize::from(part != Part::New);
-            j += usize::from(part != Part::Removed);
+            i += usize::from(part != DifferenceKind::New);
+            j += usize::from(part != DifferenceKind::Removed);
         }
     }
-    aligned.extend(old[i..].iter().map(|word| (Part::Removed, *word)));
-    aligned.extend(new[j..].iter().map(|word| (Part::New, *word)));
+    aligned.extend(old[i..].iter().map(|word| (DifferenceKind::Removed, *word)));
+    aligned.extend(new[j..].iter().map(|word| (DifferenceKind::New, *word)));
     aligned
 }
 
@@ -99,9 +101,9 @@ mod tests {
 
     fn marked(old: &str, new: &str) -> Option<String> {
         let mark = |(part, bytes)| match (part, String::from_utf8(bytes).unwrap()) {
-            (Part::Same, text) => text,
-            (Part::New, text) => format!("<{text}>"),
-            (Part::Removed, text) => format!("~{text}~"),
+            (DifferenceKind::Same, text) => text,
+            (DifferenceKind::New, text) => format!("<{text}>"),
+            (DifferenceKind::Removed, text) => format!("~{text}~"),
         };
         Some(difference(old.as_bytes(), new.as_bytes())?.into_iter().map(mark).collect())
     }

@@ -25,11 +25,11 @@ use super::difference::{boundary, difference};
 use super::site::{Problem, Reply, Site};
 use crate::cli::common::call_text::application_result;
 use crate::cli::common::sealed_values::HIDDEN;
-use crate::cli::copies::provenance::{Provenance, Written};
+use crate::cli::copies::provenance::{LastWrite, Provenance};
 use crate::cli::proofs::block::{account, summary};
 use crate::cli::proofs::browsing::{cut, gap_text, no_key, weaker_mark};
 use crate::cli::proofs::history::history_json;
-use crate::cli::proofs::summary::Step;
+use crate::cli::proofs::summary::OperationSummary;
 
 /// The children of a folder, and the transactions of a block, in one reply.
 const PAGE: u8 = 25;
@@ -104,8 +104,8 @@ async fn history(State(site): State<Site>, Json(asked): Json<Key>) -> Reply {
     let earlier = history.earlier.iter_mut().flatten().flat_map(|it| &mut it.changes);
     let provenance = Provenance::default();
     for change in Vec::from_iter(history.current.iter_mut().chain(earlier)) {
-        let block = Written::InBlock(change.position.height);
-        let written = if change.call.is_some() { Written::ByApplication } else { block };
+        let block = LastWrite::InBlock(change.position.height);
+        let written = if change.call.is_some() { LastWrite::ByApplication } else { block };
         if let KeyChange::Put { value, .. } = &mut change.change {
             *value = provenance.shown(&site.client, (&key, written), std::mem::take(value)).await?;
         }
@@ -146,7 +146,7 @@ async fn present_value(site: &Site, key: &[u8]) -> Result<Option<String>, Proble
     let reader = (*site.client).clone().with_quorum_reads(true);
     let Some(entry) = reader.get(key).await?.0 else { return Ok(None) };
     let is_sealed = site.client.protection(key, &entry.value, None) == Protection::Unreadable;
-    let written = Written::InBlock(entry.mod_revision);
+    let written = LastWrite::InBlock(entry.mod_revision);
     let value = Provenance::default().shown(&site.client, (key, written), entry.value).await?;
     Ok(Some(if is_sealed { HIDDEN.to_owned() } else { text(&value) }))
 }
@@ -173,7 +173,7 @@ async fn whole_history(State(site): State<Site>, Json(asked): Json<Key>) -> Repl
 async fn whole_value(State(site): State<Site>, Json(asked): Json<Version>) -> Reply {
     let (key, stored) = asked.stored(&mut Browser::open(&site.client).await?).await?;
     let value = site.client.open(&key, &stored).await?.map_or(stored, |opening| opening.value);
-    let written = Written::InBlock(Sequence(asked.height));
+    let written = LastWrite::InBlock(Sequence(asked.height));
     let value = Provenance::default().shown(&site.client, (&key, written), value).await?;
     Ok(Json(json!({"text": escaped(&value, usize::MAX)})))
 }
@@ -301,7 +301,7 @@ fn transaction_json(request: &BlockRequest, mark: Mark, first: &[u8]) -> Value {
     let call = call_json(&request.request, &request.result);
     let (count, shown): (usize, Vec<Value>) = if changed.is_empty() && call.is_none() {
         let others = summary(request).results;
-        let other = |step: &Step| json!({"text": words(&step.operation)});
+        let other = |step: &OperationSummary| json!({"text": words(&step.operation)});
         (others.len(), others.iter().take(OPERATIONS_SHOWN_MAX).map(other).collect())
     } else {
         (changed.len(), changed.iter().take(OPERATIONS_SHOWN_MAX).map(change).collect())

@@ -1,5 +1,5 @@
 //! Turns the replicas' accusations into proofs. An accusation is only a replica's word, so the page calls nobody a liar
-//! before this client has fetched and verified an evidence file. Even then it does so only if the [`Verdict`] is "guilty", and
+//! before this client has fetched and verified an evidence file. Even then it does so only if the [`EvidenceVerdict`] is "guilty", and
 //! the genesis gives the key to that organization.
 
 use conclave_client_lib::Client;
@@ -8,7 +8,9 @@ use conclave_client_lib::internal::ReplicaStatus;
 use conclave_client_lib::text::to_base64;
 use conclave_config::Attribution;
 use conclave_crypto::digest::digest;
-use conclave_protocol::evidence::{Accusation, EvidenceFile, Proven, SignedBody, Verdict};
+use conclave_protocol::evidence::{
+    Accusation, EvidenceFile, EvidenceVerdict, ProvenEvidence, SignedBody,
+};
 use conclave_protocol::membership::Genesis;
 use conclave_protocol::message::Attestation;
 use conclave_protocol::protocols::EngineKind;
@@ -32,7 +34,7 @@ pub(super) struct Liars {
     open: Mutex<Vec<Accusation>>,
     accused: Notify,
     /// One file for each replica, and what it proves.
-    files: Mutex<BTreeMap<ReplicaId, (EvidenceFile, Proven)>>,
+    files: Mutex<BTreeMap<ReplicaId, (EvidenceFile, ProvenEvidence)>>,
 }
 
 /// The replicas against which a file was verified, each with whether it proves that their organization lied.
@@ -42,7 +44,7 @@ impl Liars {
     /// Takes the accusations from the replicas' status, and returns what is proven so far.
     pub(super) fn hear(&self, rows: &[ReplicaStatus], genesis: &Genesis) -> Proofs {
         let files = self.files.lock();
-        let is_guilty = |accusation: &Accusation| accusation.verdict() == Verdict::Guilty;
+        let is_guilty = |accusation: &Accusation| accusation.verdict() == EvidenceVerdict::Guilty;
         let is_open = |it: &Accusation| {
             let held = files.get(&it.culprit).map(|(_, proven)| &proven.accusation);
             held.is_none_or(|held| is_guilty(it) && !is_guilty(held))
@@ -60,7 +62,7 @@ impl Liars {
         *self.open.lock() = open.into_iter().map(|(accusation, _)| accusation.clone()).collect();
         self.accused.notify_one();
         let proofs = rows.iter().map(|row| &row.member).filter_map(|member| {
-            let (_, Proven { culprit, accusation }) = files.get(&member.id)?;
+            let (_, ProvenEvidence { culprit, accusation }) = files.get(&member.id)?;
             let signer = Attribution::of(culprit, genesis);
             let is_theirs = signer.is_in_genesis() && signer.organization() == member.organization;
             Some((member.id, is_theirs && is_guilty(accusation)))
@@ -92,7 +94,7 @@ impl Liars {
     pub(super) fn proof(&self, replica: ReplicaId, genesis: &Genesis) -> Result<Value, String> {
         let file = self.files.lock().get(&replica).map(|(file, _)| file.clone());
         let file = file.ok_or_else(|| format!("there is no proof against replica {replica}"))?;
-        let Proven { culprit, accusation } =
+        let ProvenEvidence { culprit, accusation } =
             file.verify(genesis).map_err(|error| error.to_string())?;
         let (protocol, signer) = (EngineKind::of(genesis), Attribution::of(&culprit, genesis));
         let statement = |it: &SignedBody| json!({ "content": content(accusation.kind, &it.body), "signature": it.signature.to_string() });
@@ -170,7 +172,7 @@ mod tests {
                 Accusation::of(&evidence, Subject { view: View(0), sequence: Sequence(7) });
             let file = EvidenceFile { cluster: Digest::ZERO, evidence, epochs: Vec::new() };
             let liars = Liars::default();
-            liars.files.lock().insert(culprit.id, (file, Proven { culprit, accusation }));
+            liars.files.lock().insert(culprit.id, (file, ProvenEvidence { culprit, accusation }));
             liars.hear(&rows, &genesis_of(&rows))[&ReplicaId(3)]
         };
         assert!(lied(kind::COMMIT, None));

@@ -96,7 +96,8 @@ async fn approve(State(site): State<Site>, Json(Approval { id, sha256 }): Json<A
                 "your module is not the proposed one: its SHA-256 differs, so no vote was cast",
             ));
         }
-        let vote = vote::approval(client, &overview, proposal, vote::Accepted::default()).await?;
+        let vote =
+            vote::approval(client, &overview, proposal, vote::AcceptedRisks::default()).await?;
         if matches!(proposal.motion, Motion::Recover { .. }) {
             return Err(Failure::invalid(
                 "vote for a recovery with `conclave approve --state FILE`, which compares the keys with yours",

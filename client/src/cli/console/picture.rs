@@ -3,7 +3,7 @@
 use super::liars::Proofs;
 use conclave_client_lib::internal::ReplicaStatus;
 use conclave_protocol::frames::client_wire::NodeStatus;
-use conclave_protocol::roster::Stage;
+use conclave_protocol::roster::LearnerStage;
 use conclave_protocol::types::ReplicaId;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -24,7 +24,7 @@ const BEHIND: u64 = 512;
 /// A replica's part in agreement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-enum State {
+enum AgreementState {
     Voting,
     /// It does not reply to this client.
     Silent,
@@ -45,9 +45,9 @@ pub(super) fn picture(
 ) -> Value {
     let diagnosis = examine(cluster);
     let faults = Faults::tolerated_by(cluster.protocol.name());
-    let states: Vec<State> = cluster.rows.iter().map(|row| state(cluster, row)).collect();
+    let states: Vec<AgreementState> = cluster.rows.iter().map(|row| state(cluster, row)).collect();
     let connected = Connectivity::new(cluster.rows, faults).group(|_, status| status.engine.normal);
-    let voting = states.iter().filter(|state| **state == State::Voting).count();
+    let voting = states.iter().filter(|state| **state == AgreementState::Voting).count();
     let replicas =
         cluster.rows.iter().zip(states).map(|(row, state)| replica(cluster, row, state, proofs));
     let leading = leading(cluster);
@@ -94,7 +94,12 @@ fn status(row: &ReplicaStatus) -> Option<&NodeStatus> {
     row.status.as_deref().ok()
 }
 
-fn replica(cluster: &Cluster<'_>, row: &ReplicaStatus, state: State, proofs: &Proofs) -> Value {
+fn replica(
+    cluster: &Cluster<'_>,
+    row: &ReplicaStatus,
+    state: AgreementState,
+    proofs: &Proofs,
+) -> Value {
     let member = &row.member;
     let accuses = |other: &&ReplicaStatus| {
         let mut accusations = status(other).into_iter().flat_map(|status| &status.accusations);
@@ -119,7 +124,7 @@ fn followers(cluster: &Cluster<'_>) -> Vec<Value> {
     let mut named: BTreeMap<(u16, &str, bool), usize> = BTreeMap::new();
     for details in cluster.rows.iter().filter_map(|row| row.details.as_ref()) {
         let listed = details.learners.iter().map(|it| {
-            (it.member.id.0, it.member.organization.as_str(), it.stage == Stage::Observing)
+            (it.member.id.0, it.member.organization.as_str(), it.stage == LearnerStage::Observing)
         });
         for follower in listed.collect::<BTreeSet<_>>() {
             *named.entry(follower).or_default() += 1;
@@ -130,17 +135,17 @@ fn followers(cluster: &Cluster<'_>) -> Vec<Value> {
     agreed.map(follower).collect()
 }
 
-fn state(cluster: &Cluster<'_>, row: &ReplicaStatus) -> State {
-    let Some(own) = status(row) else { return State::Silent };
+fn state(cluster: &Cluster<'_>, row: &ReplicaStatus) -> AgreementState {
+    let Some(own) = status(row) else { return AgreementState::Silent };
     let others = cluster.rows.iter().filter_map(status).count() - 1;
     if 2 * unlinked(cluster, row).len() > others {
-        State::Cut
+        AgreementState::Cut
     } else if own.engine.is_rejoining() || own.height.0.saturating_add(BEHIND) < cluster.height() {
-        State::CatchingUp
+        AgreementState::CatchingUp
     } else if own.engine.normal {
-        State::Voting
+        AgreementState::Voting
     } else {
-        State::Waiting
+        AgreementState::Waiting
     }
 }
 

@@ -20,10 +20,10 @@ use std::io::{self, Read as _, Seek as _};
 
 use super::grid::{self, Grid};
 use super::site::{Problem, Reply, Site};
-use crate::cli::copies::provenance::Written;
-use crate::cli::copies::source::{Decryption, Source};
+use crate::cli::copies::provenance::LastWrite;
+use crate::cli::copies::source::{CopySource, Decryption};
 use crate::cli::copies::spool::{Spool, SpoolOptions};
-use crate::cli::past::{Lines, Opener, Reader, When, Zone, spooled};
+use crate::cli::past::{Opener, Reader, SelectionLines, When, Zone, spooled};
 
 const ROWS_SHOWN: usize = 100;
 
@@ -40,7 +40,7 @@ pub(super) fn routes() -> Router<Site> {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Asked {
+struct TableQuery {
     prefix: String,
     /// How the keys begin after the prefix.
     filter: String,
@@ -62,10 +62,14 @@ struct Shown {
     sha256: String,
 }
 
-impl Asked {
-    fn source(&self, client: &Client) -> Source {
+impl TableQuery {
+    fn source(&self, client: &Client) -> CopySource {
         let decryption = Decryption { decrypt: self.decrypts, ..Decryption::default() };
-        Source::new(client, [self.prefix.as_bytes(), self.filter.as_bytes()].concat(), decryption)
+        CopySource::new(
+            client,
+            [self.prefix.as_bytes(), self.filter.as_bytes()].concat(),
+            decryption,
+        )
     }
 }
 
@@ -85,7 +89,10 @@ async fn look_back(
 }
 
 /// Replies with the prefixes `NAME/rows/` that have keys below an application's prefix.
-async fn tables(State(site): State<Site>, Json(Asked { prefix, .. }): Json<Asked>) -> Reply {
+async fn tables(
+    State(site): State<Site>,
+    Json(TableQuery { prefix, .. }): Json<TableQuery>,
+) -> Reply {
     let (client, mut found) = (reader(&site), Vec::new());
     let mut keys = KeyRange::prefix(prefix.as_bytes());
     for _ in 0..SEARCHES_MAX {
@@ -109,7 +116,7 @@ async fn tables(State(site): State<Site>, Json(Asked { prefix, .. }): Json<Asked
 }
 
 /// Replies with a page of rows. The first page of the present also names its block and its revision.
-async fn rows(State(site): State<Site>, Json(asked): Json<Asked>) -> Reply {
+async fn rows(State(site): State<Site>, Json(asked): Json<TableQuery>) -> Reply {
     let (source, prefix, mut grid) =
         (asked.source(&reader(&site)), asked.prefix.as_bytes(), Grid::default());
     let mut keys = KeyRange::prefix(&source.prefix[..]);
@@ -128,7 +135,7 @@ async fn rows(State(site): State<Site>, Json(asked): Json<Asked>) -> Reply {
         let next = page.entries.get(ROWS_SHOWN).map(|it| it.entry.key.clone()).or(page.next);
         let shown = page.entries.into_iter().take(ROWS_SHOWN);
         let (mut entries, written): (Vec<_>, Vec<_>) =
-            shown.map(|it| (it.entry, Written::InBlock(it.mod_height))).unzip();
+            shown.map(|it| (it.entry, LastWrite::InBlock(it.mod_height))).unzip();
         let inputs = source.open(&mut entries, &written, |_| true).await?;
         for (entry, inputs) in entries.iter().zip(inputs) {
             grid.push(prefix, (&entry.key, &entry.value), inputs.has_plaintext);
@@ -138,7 +145,12 @@ async fn rows(State(site): State<Site>, Json(asked): Json<Asked>) -> Reply {
         ));
     };
     let (mut lines, mut next) = (
-        Lines::new(&past, &selection, Some(ROWS_SHOWN as u32 + 1), Opener::Copy(&source, |_| true)),
+        SelectionLines::new(
+            &past,
+            &selection,
+            Some(ROWS_SHOWN as u32 + 1),
+            Opener::Copy(&source, |_| true),
+        ),
         None,
     );
     while let Some(page) = lines.next(&mut past).await? {
@@ -186,7 +198,7 @@ async fn value(
 /// Replies with the CSV file of `conclave export`, and with its remarks in a header.
 async fn export(
     State(site): State<Site>,
-    Json(asked): Json<Asked>,
+    Json(asked): Json<TableQuery>,
 ) -> Result<impl IntoResponse, Problem> {
     let (source, options) = (asked.source(&site.client), SpoolOptions::sheet());
     let spool = match look_back(&site, KeyRange::prefix(&source.prefix[..]), &asked.at).await? {

@@ -9,7 +9,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::source::{Decryption, Source};
+use super::source::{CopySource, Decryption};
 use super::spool::{Spool, SpoolOptions};
 use crate::cli::common::run_blocking;
 use crate::cli::output::{Failure, note, warn};
@@ -41,7 +41,11 @@ impl Destination {
     }
 
     /// Writes the copy, and then what its reader should know. `source` has decrypted it, if anything has.
-    pub(crate) async fn write(&self, spool: Spool, source: Option<&Source>) -> Result<(), Failure> {
+    pub(crate) async fn write(
+        &self,
+        spool: Spool,
+        source: Option<&CopySource>,
+    ) -> Result<(), Failure> {
         let decryption = source.map_or_else(Decryption::default, |it| it.decryption.clone());
         let is_keyless =
             decryption.decrypt && source.is_some_and(|it| !it.client.has_encryption_key());
@@ -62,7 +66,7 @@ impl Destination {
                 thousands(leased)
             ));
         }
-        source.and_then(Source::opened_seals).iter().for_each(|seals| note(seals));
+        source.and_then(CopySource::opened_seals).iter().for_each(|seals| note(seals));
         Ok(())
     }
 }

@@ -16,7 +16,7 @@ use crate::cli::common::sealed_values::with_inputs_opened_if;
 
 /// What is known of the write that has left a value.
 #[derive(Clone, Copy)]
-pub(crate) enum Written {
+pub(crate) enum LastWrite {
     ByApplication,
     ByClient,
     InBlock(Sequence),
@@ -33,10 +33,10 @@ pub(crate) enum Belonging {
 
 /// Tells the values of applications from those of clients.
 #[derive(Default)]
-pub(crate) struct Provenance(Mutex<Known>);
+pub(crate) struct Provenance(Mutex<KnownDeployments>);
 
 #[derive(Default)]
-struct Known {
+struct KnownDeployments {
     /// The block of the first deployment under each prefix, which never changes.
     deployed: BTreeMap<String, Sequence>,
     /// Whether that list is newer than the values in hand.
@@ -64,7 +64,7 @@ impl Provenance {
     pub(crate) async fn shown(
         &self,
         client: &Client,
-        written: (&[u8], Written),
+        written: (&[u8], LastWrite),
         value: Vec<u8>,
     ) -> Result<Vec<u8>, ClientError> {
         let belonging = self.belonging(client, written, &envelopes_in(&value)).await?;
@@ -75,10 +75,10 @@ impl Provenance {
     pub(crate) async fn belonging(
         &self,
         client: &Client,
-        (key, written): (&[u8], Written),
+        (key, written): (&[u8], LastWrite),
         inputs: &[Wrapped],
     ) -> Result<Belonging, ClientError> {
-        if inputs.is_empty() || matches!(written, Written::ByApplication) {
+        if inputs.is_empty() || matches!(written, LastWrite::ByApplication) {
             return Ok(Belonging::All);
         }
         let seals = client.announced_list().await?;
@@ -92,15 +92,15 @@ impl Provenance {
         &self,
         client: &Client,
         key: &[u8],
-        written: Written,
+        written: LastWrite,
     ) -> Result<bool, ClientError> {
         match written {
-            Written::ByApplication => Ok(true),
-            Written::ByClient => Ok(false),
-            Written::InBlock(height) => {
+            LastWrite::ByApplication => Ok(true),
+            LastWrite::ByClient => Ok(false),
+            LastWrite::InBlock(height) => {
                 Ok(self.deployment(client, key).await?.is_some_and(|(_, first)| first <= height))
             }
-            Written::AtRevision(revision) => {
+            LastWrite::AtRevision(revision) => {
                 let Some((prefix, first)) = self.deployment(client, key).await? else {
                     return Ok(false);
                 };
@@ -120,7 +120,7 @@ impl Provenance {
         client: &Client,
         key: &[u8],
     ) -> Result<Option<(String, Sequence)>, ClientError> {
-        let find = |known: &Known| {
+        let find = |known: &KnownDeployments| {
             let found = known.deployed.iter().find(|(it, _)| key.starts_with(it.as_bytes()));
             found.map(|(prefix, first)| (prefix.clone(), *first))
         };

@@ -15,7 +15,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use super::flaw::Flaw;
-use super::provenance::{Provenance, Written};
+use super::provenance::{LastWrite, Provenance};
 use crate::cli::common::sealed_values;
 use crate::cli::output::Failure;
 
@@ -31,7 +31,7 @@ pub(crate) struct Decryption {
 }
 
 /// The keys under one prefix.
-pub(crate) struct Source {
+pub(crate) struct CopySource {
     /// It reads values as the ledger holds them.
     pub(crate) client: Client,
     pub(crate) prefix: Vec<u8>,
@@ -75,7 +75,7 @@ impl Decryption {
     }
 }
 
-impl Source {
+impl CopySource {
     pub(crate) fn new(client: &Client, prefix: Vec<u8>, decryption: Decryption) -> Self {
         let (client, opener) = (client.clone().with_envelopes(), client.clone());
         Self {
@@ -148,7 +148,7 @@ impl Source {
     pub(crate) async fn open(
         &self,
         entries: &mut [Entry],
-        written: &[Written],
+        written: &[LastWrite],
         fits: fn(&str) -> bool,
     ) -> Result<Vec<Inputs>, ClientError> {
         assert_eq!(entries.len(), written.len());
@@ -173,7 +173,7 @@ impl Source {
     async fn open_inputs(
         &self,
         Entry { key, value, .. }: &mut Entry,
-        written: Written,
+        written: LastWrite,
         fits: fn(&str) -> bool,
     ) -> Result<Inputs, ClientError> {
         let json = str::from_utf8(value).map(without_lone_surrogates).unwrap_or_default();

@@ -15,8 +15,8 @@ use std::io::{self, BufWriter, Seek as _, Write};
 use std::path::PathBuf;
 
 use super::flaw::Flaw;
-use super::provenance::Written;
-use super::source::{Decryption, Inputs, Source};
+use super::provenance::LastWrite;
+use super::source::{CopySource, Decryption, Inputs};
 use crate::cli::common::closed_prefixes::closed_prefixes;
 use crate::cli::common::{run_blocking, sealed_values};
 use crate::cli::import::is_progress;
@@ -38,7 +38,7 @@ pub(crate) struct SpoolOptions {
 
 /// The rows of a copy.
 pub(crate) struct Spool {
-    rows: Rows,
+    rows: RowWriter,
     options: SpoolOptions,
     pub(crate) count: u64,
     /// The number of keys that are left out for their lease.
@@ -57,7 +57,7 @@ pub(crate) struct Copied<'a> {
     pub(crate) inputs: &'a Inputs,
 }
 
-enum Rows {
+enum RowWriter {
     Csv(Box<Sheet>),
     Lines(BufWriter<File>),
 }
@@ -82,9 +82,9 @@ impl Spool {
     ) -> Result<Self, Failure> {
         let file = || tempfile::tempfile_in(&options.directory).map_err(|it| options.failed(&it));
         let rows = if options.layout == Layout::Csv {
-            Rows::Csv(Box::new(Sheet::new([file()?, file()?], last)))
+            RowWriter::Csv(Box::new(Sheet::new([file()?, file()?], last)))
         } else {
-            Rows::Lines(BufWriter::new(file()?))
+            RowWriter::Lines(BufWriter::new(file()?))
         };
         let (options, flaws) = (options.clone(), BTreeMap::new());
         Ok(Self { rows, options, count: 0, leased: 0, closed: None, flaws })
@@ -92,7 +92,7 @@ impl Spool {
 
     /// Reads all keys as of one revision, and returns it too. `progress` gets their number so far.
     pub(crate) async fn fill(
-        source: &Source,
+        source: &CopySource,
         revision: Option<Revision>,
         options: &SpoolOptions,
         progress: impl Fn(u64),
@@ -112,7 +112,7 @@ impl Spool {
                     heights.push(row.mod_height);
                 }
             }
-            let written = Vec::from_iter(heights.iter().copied().map(Written::InBlock));
+            let written = Vec::from_iter(heights.iter().copied().map(LastWrite::InBlock));
             let inputs = source.open(&mut entries, &written, |_| true).await?;
             for ((entry, height), inputs) in entries.iter().zip(heights).zip(&inputs) {
                 let Entry { key, value, version, mod_revision, lease, .. } = entry;
@@ -130,7 +130,7 @@ impl Spool {
     /// Whether the copy takes this key, which has a lease. If not, it counts the key as left out.
     pub(crate) async fn takes_leased(
         &mut self,
-        source: Option<&Source>,
+        source: Option<&CopySource>,
         key: &[u8],
     ) -> Result<bool, Failure> {
         if self.options.with_leased || self.options.layout == Layout::Csv {
@@ -148,7 +148,7 @@ impl Spool {
     /// Chooses the columns of a sheet after its last row. One key may be too wide for them, which spoils only its own rows.
     pub(crate) async fn settle(mut self) -> Result<Self, Failure> {
         run_blocking(move || {
-            let Rows::Csv(sheet) = &mut self.rows else { return Ok(self) };
+            let RowWriter::Csv(sheet) = &mut self.rows else { return Ok(self) };
             let spoils_several = sheet.settle().map_err(|it| self.options.failed(&it))?;
             if spoils_several && !self.options.allows_incomplete {
                 return Err(Failure::new(ExitCode::Error, format!(
@@ -165,7 +165,7 @@ impl Spool {
         let mut counted = Vec::from_iter(
             self.flaws.iter().map(|(flaw, count)| (decryption.rows_with(*flaw), *count)),
         );
-        if let Rows::Csv(sheet) = &self.rows {
+        if let RowWriter::Csv(sheet) = &self.rows {
             counted.extend([
                 (format!("cells that are cut after {CELL_BYTES_MAX} bytes"), sheet.cut),
                 (format!("objects that only the column value has whole, since they repeat a field, are not Unicode, or do not fit into {COLUMNS_MAX} columns"), sheet.columns.irregular),
@@ -188,14 +188,18 @@ impl Spool {
 
     /// The number of rows that lack something of their value.
     pub(crate) fn incomplete(&self) -> u64 {
-        if let Rows::Csv(sheet) = &self.rows { sheet.incomplete } else { self.flaws.values().sum() }
+        if let RowWriter::Csv(sheet) = &self.rows {
+            sheet.incomplete
+        } else {
+            self.flaws.values().sum()
+        }
     }
 
     /// Writes the export. This blocks.
     pub(crate) fn write(self, out: &mut dyn Write) -> io::Result<()> {
         match self.rows {
-            Rows::Csv(sheet) => sheet.finish(out),
-            Rows::Lines(lines) => {
+            RowWriter::Csv(sheet) => sheet.finish(out),
+            RowWriter::Lines(lines) => {
                 let mut file = lines.into_inner()?;
                 file.rewind()?;
                 io::copy(&mut file, out).and_then(|_| out.flush())
@@ -218,8 +222,8 @@ impl Spool {
             (protection == Protection::Unreadable).then_some(Flaw::SealedValue).or(inputs.flaw);
         let written = match &mut self.rows {
             // Its fields would become columns, and its numbers part of sums.
-            Rows::Csv(_) if value.is_some_and(|it| is_progress(key, it)) => return Ok(()),
-            Rows::Csv(sheet) => {
+            RowWriter::Csv(_) if value.is_some_and(|it| is_progress(key, it)) => return Ok(()),
+            RowWriter::Csv(sheet) => {
                 let is_json = |it| {
                     str::from_utf8(it)
                         .is_ok_and(|it| serde_json::from_str::<IgnoredAny>(it).is_ok())
@@ -234,7 +238,7 @@ impl Spool {
                     cells(),
                 )
             }
-            Rows::Lines(lines) => {
+            RowWriter::Lines(lines) => {
                 let mut line = sealed_values::object(key, value, protection, fields());
                 line.extend(inputs.original.clone().map(|it| ("original".to_owned(), it.into())));
                 line.extend(lease.map(|it| ("lease".to_owned(), it.to_string().into())));

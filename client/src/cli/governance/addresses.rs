@@ -2,7 +2,7 @@
 
 use conclave_client_lib::text::shown;
 use conclave_config::dial::{Host, system_resolver};
-use conclave_protocol::governance::{Overview, Step};
+use conclave_protocol::governance::{ConfigStep, Overview};
 use conclave_protocol::membership::Member;
 use conclave_protocol::types::ReplicaId;
 use std::collections::BTreeMap;
@@ -45,7 +45,7 @@ pub(super) async fn check(
 fn moving(overview: &Overview) -> Vec<Member> {
     let steps = overview.governance.pending.iter().map(|pending| pending.step.clone());
     let moved = steps.filter_map(|step| {
-        let Step::Update { replica, address, client_address, .. } = step else { return None };
+        let ConfigStep::Update { replica, address, client_address, .. } = step else { return None };
         let present = overview.replicas().find(|it| it.id == replica)?;
         Some(Member { address, client_address, ..present.clone() })
     });

@@ -2,7 +2,7 @@
 
 use conclave_config::ExitCode;
 use conclave_protocol::applications::Deploy;
-use conclave_protocol::evidence::{EvidenceFile, Proven};
+use conclave_protocol::evidence::{EvidenceFile, ProvenEvidence};
 use conclave_protocol::governance::{Motion, Overview, Seating};
 use conclave_protocol::membership::{Genesis, Member};
 use conclave_protocol::types::ReplicaId;
@@ -54,7 +54,7 @@ pub(super) fn verify_evidence(
     genesis: &Genesis,
     motion: &Motion,
     evidence: &[u8],
-) -> Result<Proven, Failure> {
+) -> Result<ProvenEvidence, Failure> {
     let unproven = |why: String| Failure::new(ExitCode::Error, format!("the evidence {why}"));
     let proven = EvidenceFile::from_bytes(evidence).and_then(|file| file.verify(genesis));
     let proven = proven.map_err(|error| unproven(format!("proves nothing: {error}")))?;

@@ -4,7 +4,7 @@ use conclave_client_lib::Client;
 use conclave_client_lib::applications::reason;
 use conclave_config::{Attribution, ExitCode};
 use conclave_protocol::applications::Answer;
-use conclave_protocol::evidence::Proven;
+use conclave_protocol::evidence::ProvenEvidence;
 use conclave_protocol::governance::{Motion, Operation, Overview, Reply, extended};
 use conclave_protocol::membership::Genesis;
 use serde_json::{Value, json};
@@ -37,7 +37,7 @@ pub(super) enum Request {
 const DEPLOYMENT: [&str; 2] = ["deployment", "version"];
 
 /// A decision to send, or in words one that needs no sending.
-pub(super) enum Step {
+pub(super) enum PlannedDecision {
     Send(Box<Decision>),
     AlreadyDone(String),
 }
@@ -74,7 +74,7 @@ impl Decision {
 
     /// A vote for a motion. This prints what the evidence proves, and the warnings.
     pub(super) fn of_vote(vote: Vote, subject: String, genesis: &Genesis) -> Self {
-        if let Some(Proven { culprit, accusation }) = &vote.proven {
+        if let Some(ProvenEvidence { culprit, accusation }) = &vote.proven {
             let (signer, verdict) =
                 (printable(&Attribution::of(culprit, genesis).to_string()), accusation.verdict());
             note(&format!(
@@ -105,7 +105,7 @@ pub(super) async fn decide(
     prepare: impl AsyncFnOnce(&Client, &Overview) -> Result<Decision, Failure>,
 ) -> Result<ExitCode, Failure> {
     decide_if_needed(common, receipt, async |client, overview| {
-        Ok(Step::Send(Box::new(prepare(client, overview).await?)))
+        Ok(PlannedDecision::Send(Box::new(prepare(client, overview).await?)))
     })
     .await
 }
@@ -114,14 +114,14 @@ pub(super) async fn decide(
 pub(super) async fn decide_if_needed(
     common: &Common,
     receipt: &ReceiptTo,
-    prepare: impl AsyncFnOnce(&Client, &Overview) -> Result<Step, Failure>,
+    prepare: impl AsyncFnOnce(&Client, &Overview) -> Result<PlannedDecision, Failure>,
 ) -> Result<ExitCode, Failure> {
     let client = common.connect_for(receipt)?;
     let receipt = receipt.open(client.genesis()).await?;
     let sent = async {
         let decision = match prepare(&client, &ask::overview(&client).await?).await? {
-            Step::Send(decision) => decision,
-            Step::AlreadyDone(subject) => {
+            PlannedDecision::Send(decision) => decision,
+            PlannedDecision::AlreadyDone(subject) => {
                 return print_already_done(&subject, common).map(|()| None);
             }
         };

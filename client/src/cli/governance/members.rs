@@ -9,7 +9,7 @@ use conclave_config::program::streams::Destination;
 use conclave_config::{ExitCode, genesis};
 use conclave_protocol::governance::{Admitted, Governance};
 use conclave_protocol::membership::Member;
-use conclave_protocol::roster::Stage;
+use conclave_protocol::roster::LearnerStage;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
@@ -160,8 +160,8 @@ fn print_current(
     common: &Common,
 ) -> Result<ExitCode, Failure> {
     let learners = file.learners.iter().map(|learner| match learner.stage {
-        Stage::CatchingUp | Stage::Ready => (&learner.member, "learner"),
-        Stage::Observing => (&learner.member, "observer"),
+        LearnerStage::CatchingUp | LearnerStage::Ready => (&learner.member, "learner"),
+        LearnerStage::Observing => (&learner.member, "observer"),
     });
     let (mut table, mut rows) = (Table::new(&[&ENTRY_HEADER[..], &["seat"]].concat()), Vec::new());
     for (member, seat) in voters.iter().map(|voter| (voter, "voter")).chain(learners) {

@@ -4,7 +4,7 @@
 use conclave_client_lib::Client;
 use conclave_client_lib::internal::ReplicaStatus;
 use conclave_config::ExitCode;
-use conclave_protocol::governance::{Governance, Overview, Seating, Step};
+use conclave_protocol::governance::{ConfigStep, Governance, Overview, Seating};
 use conclave_protocol::types::{ReplicaId, Sequence};
 use std::collections::BTreeSet;
 use tokio::time::{Instant, sleep};
@@ -80,8 +80,8 @@ fn leaving(governance: &Governance) -> BTreeSet<ReplicaId> {
         Seating::Voter | Seating::Observer => None,
     });
     let pending = governance.pending.iter().filter_map(|it| match it.step {
-        Step::Remove { replica, .. } => Some(replica),
-        Step::Promote(_) | Step::Update { .. } | Step::Limit { .. } => None,
+        ConfigStep::Remove { replica, .. } => Some(replica),
+        ConfigStep::Promote(_) | ConfigStep::Update { .. } | ConfigStep::Limit { .. } => None,
     });
     proposed.chain(replaced).chain(pending).collect()
 }

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::any_proposal::AnyProposal;
 use super::decision::{Decision, Request, decide};
 use super::taken_over::RowReader;
-use super::vote::Accepted;
+use super::vote::AcceptedRisks;
 use super::{ask, configuring, consequences, module_file, recover, report, vote};
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::{Common, closing};
@@ -172,7 +172,8 @@ impl Approve {
             };
             recover::compare(client, overview, &proposal.motion, self.state.as_deref()).await?;
             module_file::compare(&proposal.motion, self.module.clone()).await?;
-            let accepted = Accepted { force: self.force, field_changes: self.accept_field_changes };
+            let accepted =
+                AcceptedRisks { force: self.force, field_changes: self.accept_field_changes };
             let vote = vote::approval(client, overview, proposal, accepted).await?;
             self.rows.show(vote.taken_over.as_ref(), common).await?;
             Ok(Decision::of_vote(vote, proposal.motion.to_string(), client.genesis()))

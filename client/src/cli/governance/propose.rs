@@ -11,10 +11,10 @@ use conclave_protocol::types::ReplicaId;
 use conclave_protocol::version::ClusterVersion;
 use std::path::PathBuf;
 
-use super::decision::{Decision, Request, Step, decide, decide_if_needed};
+use super::decision::{Decision, PlannedDecision, Request, decide, decide_if_needed};
 use super::deploying;
 use super::taken_over::RowReader;
-use super::vote::Accepted;
+use super::vote::AcceptedRisks;
 use super::{ask, configuring, recover, repeated, vote};
 use crate::cli::common::json_input::read_json;
 use crate::cli::common::receipt_file::ReceiptTo;
@@ -304,7 +304,7 @@ impl Propose {
                 client,
                 overview,
                 (motion, evidence),
-                Accepted { force, field_changes },
+                AcceptedRisks { force, field_changes },
             )
             .await?;
             rows.show(vote.taken_over.as_ref(), common).await?;
@@ -324,16 +324,18 @@ async fn propose_or_approve(
     decide_if_needed(common, receipt, async |client, overview| {
         let subject = motion.to_string();
         let open = overview.governance.proposals.iter().find(|it| it.motion == motion);
-        let accepted = Accepted { force, ..Accepted::default() };
+        let accepted = AcceptedRisks { force, ..AcceptedRisks::default() };
         let vote = match open {
-            _ if repeated::is_in_force(overview, &motion) => return Ok(Step::AlreadyDone(subject)),
+            _ if repeated::is_in_force(overview, &motion) => {
+                return Ok(PlannedDecision::AlreadyDone(subject));
+            }
             Some(open) if open.approvals.contains(&client.key()) => {
-                return Ok(Step::AlreadyDone(format!("vote to {subject}")));
+                return Ok(PlannedDecision::AlreadyDone(format!("vote to {subject}")));
             }
             Some(open) => vote::approval(client, overview, open, accepted).await?,
             None => vote::proposal(client, overview, (motion, None), accepted).await?,
         };
-        Ok(Step::Send(Box::new(Decision::of_vote(vote, subject, client.genesis()))))
+        Ok(PlannedDecision::Send(Box::new(Decision::of_vote(vote, subject, client.genesis()))))
     })
     .await
 }

@@ -20,7 +20,7 @@ use tokio::runtime::Handle;
 
 use super::ask;
 use super::table_trial::{Findings, Row, TableTrial};
-use super::written::Written;
+use super::written::WrittenRows;
 use crate::cli::common::run_blocking;
 use crate::cli::output::Failure;
 
@@ -104,7 +104,7 @@ async fn run(
         if result.is_err() || rows.application.is_none() {
             return Ok((Advice::Rehearsed(result), Findings::default()));
         }
-        let (written, environment) = (Written { rows: &rows, writes: &run.writes }, Environment { fuel: CHECK_FUEL, ..environment });
+        let (written, environment) = (WrittenRows { rows: &rows, writes: &run.writes }, Environment { fuel: CHECK_FUEL, ..environment });
         let try_tables = |batch: &[Row]| {
             let input = serde_json::json!([deploy.setup, batch]).to_string();
             module.try_tables(&rows, environment, previous, &input)
@@ -136,7 +136,7 @@ pub(super) async fn is_cumulative(
     run_blocking(move || {
         let writes = |before: &Writes| {
             let ran = module.run(
-                &Written { rows: &rows, writes: before },
+                &WrittenRows { rows: &rows, writes: before },
                 environment,
                 Invocation::Deploy(None, &setup),
             );
@@ -166,7 +166,7 @@ fn environment(overview: &Overview, deploy: &Deploy, height: u64) -> Environment
 /// Runs the module's `check` on the rows as its `deploy` leaves them, and returns a warning unless they pass.
 fn check(
     module: &Module,
-    rows: &Written<'_, RemoteRows>,
+    rows: &WrittenRows<'_, RemoteRows>,
     environment: Environment,
 ) -> Option<String> {
     let reply = module.run(rows, environment, Invocation::Check).ok().map(|(run, _)| run.reply);

@@ -7,7 +7,7 @@ use conclave_client_lib::text::shown;
 use conclave_config::genesis::join_file;
 use conclave_config::{Address, ExitCode};
 use conclave_crypto::PublicKey;
-use conclave_protocol::governance::{Denial, Operation, Overview, Step};
+use conclave_protocol::governance::{ConfigStep, Denial, Operation, Overview};
 use conclave_protocol::membership::Member;
 use conclave_protocol::types::ReplicaId;
 use std::net::SocketAddr;
@@ -43,7 +43,7 @@ pub(in crate::cli) struct Replica {
     client_address: Option<String>,
     /// Decides on the other owner that the replica's node has named
     #[arg(long, value_name = "DECISION", group = "change", conflicts_with_all = ["key", "address", "client_address"])]
-    owner: Option<Verdict>,
+    owner: Option<NoticeVerdict>,
     /// With --owner, the key that the node must have named
     #[arg(long, value_name = "KEY", requires = "owner")]
     owner_key: Option<PublicKey>,
@@ -55,7 +55,7 @@ pub(in crate::cli) struct Replica {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Verdict {
+enum NoticeVerdict {
     Confirm,
     Refuse,
 }
@@ -99,7 +99,7 @@ impl Replica {
         next: &Member,
     ) -> Result<Vec<String>, Failure> {
         let Member { id: replica, key, address, client_address, .. } = next.clone();
-        let step = Step::Update { replica, key, address, client_address };
+        let step = ConfigStep::Update { replica, key, address, client_address };
         if next == present || overview.governance.pending.iter().any(|it| it.step == step) {
             return Err(repeated::already_done(&step.to_string()));
         }
@@ -145,12 +145,16 @@ impl Replica {
         Ok(warnings)
     }
 
-    fn decide_owner(&self, overview: &Overview, verdict: Verdict) -> Result<Operation, Failure> {
+    fn decide_owner(
+        &self,
+        overview: &Overview,
+        verdict: NoticeVerdict,
+    ) -> Result<Operation, Failure> {
         let replica = ReplicaId(self.id);
         let ownership = overview.governance.ownerships.get(&replica);
         let ownership = ownership.ok_or_else(|| ask::denied(&Denial::NotOwnerOf(replica)))?;
         let named = ownership.waiting.as_ref().map(|notice| notice.owner);
-        if verdict == Verdict::Confirm
+        if verdict == NoticeVerdict::Confirm
             && named.is_none()
             && self.owner_key.is_some()
             && self.owner_key == ownership.owner
@@ -167,7 +171,7 @@ impl Replica {
                 ),
             )
         })?;
-        Ok(Operation::DecideOwner { replica, owner, confirm: verdict == Verdict::Confirm })
+        Ok(Operation::DecideOwner { replica, owner, confirm: verdict == NoticeVerdict::Confirm })
     }
 }
 

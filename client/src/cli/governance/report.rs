@@ -3,7 +3,7 @@
 use conclave_client_lib::text::printable;
 use conclave_config::date;
 use conclave_crypto::Digest;
-use conclave_protocol::governance::{Closed, Closing, Overview, Proposal, Seating, Step};
+use conclave_protocol::governance::{Closed, Closing, ConfigStep, Overview, Proposal, Seating};
 use conclave_protocol::membership::{Genesis, Member};
 use conclave_protocol::quorum::Quorums;
 use conclave_protocol::types::{ClientId, ReplicaId};
@@ -48,7 +48,7 @@ pub(in crate::cli) struct Voter {
 
 /// A change that needs no further vote, and has not taken effect yet.
 #[derive(Debug, Serialize)]
-pub(in crate::cli) struct Waiting {
+pub(in crate::cli) struct WaitingChange {
     /// The replica that it concerns; `None` for a limit.
     pub(in crate::cli) replica: Option<ReplicaId>,
     pub(in crate::cli) change: String,
@@ -114,12 +114,12 @@ pub(in crate::cli) fn closed(closed: &Closed<impl ToString>) -> ClosedProposal {
 }
 
 /// The learners that have yet to catch up, and the changes that have yet to be ordered.
-pub(in crate::cli) fn waiting(overview: &Overview) -> Vec<Waiting> {
+pub(in crate::cli) fn waiting(overview: &Overview) -> Vec<WaitingChange> {
     let state = &overview.governance;
     let learners = state.learners.values().filter(|it| it.seating != Seating::Observer);
     let learners = learners.filter_map(|learner| {
         let Member { id, organization, .. } = &learner.member;
-        Some(Waiting {
+        Some(WaitingChange {
             replica: Some(*id),
             change: format!("seat replica {id} of {} {}", printable(organization), learner.seating),
             waits_for: format!(
@@ -128,17 +128,17 @@ pub(in crate::cli) fn waiting(overview: &Overview) -> Vec<Waiting> {
             ),
         })
     });
-    let pending = state.pending.iter().map(|pending| Waiting {
+    let pending = state.pending.iter().map(|pending| WaitingChange {
         replica: match pending.step {
-            Step::Promote(replica)
-            | Step::Remove { replica, .. }
-            | Step::Update { replica, .. } => Some(replica),
-            Step::Limit { .. } => None,
+            ConfigStep::Promote(replica)
+            | ConfigStep::Remove { replica, .. }
+            | ConfigStep::Update { replica, .. } => Some(replica),
+            ConfigStep::Limit { .. } => None,
         },
         change: pending.step.to_string(),
         waits_for: format!(
             "the leader to order it, which needs a quorum of running voters{}",
-            if matches!(pending.step, Step::Update { .. }) {
+            if matches!(pending.step, ConfigStep::Update { .. }) {
                 "; where replicas do not lie, a quorum of the others"
             } else {
                 ""
@@ -149,10 +149,10 @@ pub(in crate::cli) fn waiting(overview: &Overview) -> Vec<Waiting> {
 }
 
 /// The replicas' notices of other owners.
-pub(in crate::cli) fn owner_notices(overview: &Overview) -> Vec<Waiting> {
+pub(in crate::cli) fn owner_notices(overview: &Overview) -> Vec<WaitingChange> {
     let notices = overview.governance.ownerships.iter().filter_map(|(id, ownership)| {
         let notice = ownership.waiting.as_ref()?;
-        Some(Waiting {
+        Some(WaitingChange {
             replica: Some(*id),
             change: format!("make key {} the owner of replica {id}", notice.owner),
             waits_for: format!(
@@ -211,7 +211,7 @@ impl fmt::Display for Voter {
     }
 }
 
-impl fmt::Display for Waiting {
+impl fmt::Display for WaitingChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "unfinished: {}\n  waits for    {}", self.change, self.waits_for)
     }
@@ -227,7 +227,7 @@ impl fmt::Display for ClosedProposal {
 mod tests {
     use super::super::fixture::{genesis, member, overview, owner, proposal, remove};
     use super::*;
-    use conclave_protocol::governance::{Admitted, Pending};
+    use conclave_protocol::governance::{Admitted, PendingChange};
     use conclave_protocol::types::Timestamp;
 
     #[test]
@@ -260,7 +260,7 @@ proposal abab01ababababab: remove replica 6
             let admitted = Admitted { member: member(id), seating, concentrates: false, expires };
             state.learners.insert(admitted.member.id, admitted);
         }
-        state.pending.push(Pending { number: 1, step: Step::Promote(ReplicaId(5)) });
+        state.pending.push(PendingChange { number: 1, step: ConfigStep::Promote(ReplicaId(5)) });
         let [first, second] = &waiting(&overview)[..] else { panic!("two changes wait") };
         assert!(first.replica == Some(ReplicaId(4)) && first.waits_for.starts_with("its node"));
         assert!(second.replica == Some(ReplicaId(5)) && second.waits_for.starts_with("the leader"));

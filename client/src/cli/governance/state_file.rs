@@ -82,7 +82,7 @@ type Row = (Vec<u8>, Vec<u8>);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Line {
+struct StateFileLine {
     key: Option<String>,
     key_base64: Option<String>,
     value: Option<String>,
@@ -165,7 +165,8 @@ impl StateFile {
 }
 
 fn parse(line: &[u8]) -> Option<Row> {
-    let Line { key, key_base64, value, value_base64 } = serde_json::from_slice(line).ok()?;
+    let StateFileLine { key, key_base64, value, value_base64 } =
+        serde_json::from_slice(line).ok()?;
     let bytes = |text: Option<String>, base64: Option<String>| match (text, base64) {
         (Some(text), None) => Some(text.into_bytes()),
         (None, Some(base64)) => from_base64(&base64),

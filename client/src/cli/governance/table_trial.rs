@@ -42,7 +42,7 @@ pub(super) struct Findings {
     pub(super) warnings: Vec<String>,
 }
 
-enum Stop {
+enum TrialStop {
     /// Calls would fail, or pages would be wrong.
     Fault(String),
     Incomplete,
@@ -63,15 +63,15 @@ impl TableTrial<'_> {
         let tried = tables.iter().try_for_each(|it| self.try_table(it, &mut found));
         match tried.and_then(|()| self.find_abandoned(&tables, &mut found.warnings)) {
             Ok(()) => {}
-            Err(Stop::Fault(why)) => return Err(why),
-            Err(Stop::Incomplete) => found.warnings.push(
+            Err(TrialStop::Fault(why)) => return Err(why),
+            Err(TrialStop::Incomplete) => found.warnings.push(
                 "the module could not read all rows of its tables before the vote".to_owned(),
             ),
         }
         Ok(found)
     }
 
-    fn try_table(&self, table: &str, found: &mut Findings) -> Result<(), Stop> {
+    fn try_table(&self, table: &str, found: &mut Findings) -> Result<(), TrialStop> {
         let Findings { erased, warnings } = found;
         let indexes =
             self.get(&format!("{table}/indexes"))?.and_then(|it| serde_json::from_str(&it).ok());
@@ -104,7 +104,7 @@ impl TableTrial<'_> {
         table: &str,
         index: &str,
         unmatched: &mut BTreeSet<String>,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), TrialStop> {
         let prefix = format!("{table}/by/{index}/");
         self.batches(&prefix, |batch| {
             for (key, _) in batch {
@@ -126,7 +126,7 @@ impl TableTrial<'_> {
             let is_expected =
                 self.rewrite(row.as_slice())?.1.iter().any(|(_, entries)| entries.contains(entry));
             if before == after && is_stored != is_expected {
-                return Err(Stop::Fault(format!(
+                return Err(TrialStop::Fault(format!(
                     "the stored index {index} has another value for {key} than the module computes; give the index a new name"
                 )));
             }
@@ -139,7 +139,7 @@ impl TableTrial<'_> {
         &self,
         tables: &BTreeSet<String>,
         warnings: &mut Vec<String>,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), TrialStop> {
         let mut stored: Option<String> = None;
         self.batches("", |batch| {
             for (key, value) in batch {
@@ -155,20 +155,20 @@ impl TableTrial<'_> {
         })
     }
 
-    fn rewrite(&self, rows: &[Row]) -> Result<(BTreeSet<String>, Vec<Rewritten>), Stop> {
-        let json = (self.module)(rows).ok_or(Stop::Incomplete)?.map_err(Stop::Fault)?;
-        serde_json::from_str(&json).map_err(|_| Stop::Incomplete)
+    fn rewrite(&self, rows: &[Row]) -> Result<(BTreeSet<String>, Vec<Rewritten>), TrialStop> {
+        let json = (self.module)(rows).ok_or(TrialStop::Incomplete)?.map_err(TrialStop::Fault)?;
+        serde_json::from_str(&json).map_err(|_| TrialStop::Incomplete)
     }
 
-    fn get(&self, key: &str) -> Result<Option<String>, Stop> {
-        Ok(self.rows.get(key.as_bytes()).map_err(|_| Stop::Incomplete)?.as_deref().map(text))
+    fn get(&self, key: &str) -> Result<Option<String>, TrialStop> {
+        Ok(self.rows.get(key.as_bytes()).map_err(|_| TrialStop::Incomplete)?.as_deref().map(text))
     }
 
     fn batches(
         &self,
         prefix: &str,
-        mut take: impl FnMut(&[Row]) -> Result<(), Stop>,
-    ) -> Result<(), Stop> {
+        mut take: impl FnMut(&[Row]) -> Result<(), TrialStop>,
+    ) -> Result<(), TrialStop> {
         let (mut batch, mut bytes, mut count, mut result) = (Vec::new(), 0, 0, Ok(()));
         let visited = self.rows.visit(
             prefix.as_bytes(),
@@ -177,14 +177,14 @@ impl TableTrial<'_> {
                 batch.push((text(key), text(value)));
                 (bytes, count) = (bytes + key.len() + value.len(), count + 1);
                 if count > KEYS_MAX {
-                    result = Err(Stop::Incomplete);
+                    result = Err(TrialStop::Incomplete);
                 } else if bytes >= BATCH_BYTES {
                     (bytes, result) = (0, take(&std::mem::take(&mut batch)));
                 }
                 if result.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
             },
         );
-        result.and(visited.map_err(|_| Stop::Incomplete)).and_then(|()| take(&batch))
+        result.and(visited.map_err(|_| TrialStop::Incomplete)).and_then(|()| take(&batch))
     }
 }
 

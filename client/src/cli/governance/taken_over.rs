@@ -36,7 +36,7 @@ const REPEATED_SETUP: &str = "no vote was cast: this setup changes rows each tim
 type Rows = BTreeMap<Vec<u8>, String>;
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Source {
+enum ValueAuthor {
     /// A client, with the words for its organization.
     Client(String, ClientId),
     /// The block was not fetched, or no replica has it.
@@ -89,16 +89,18 @@ impl RowReader {
             format!("the application takes over the rows under {quoted}, {count} in all\n{groups}")
                 .trim_end(),
         );
-        if let Some(recovered) = sources.get(&Source::Recovery).filter(|_| sources.len() > 1) {
+        if let Some(recovered) = sources.get(&ValueAuthor::Recovery).filter(|_| sources.len() > 1) {
             let others = count - recovered.len();
             warn(&format!(
                 "the recovery is not known to have written {others} of these rows; check them before you vote"
             ));
-        } else if sources.len() > 1 || sources.contains_key(&Source::Unknown) {
+        } else if sources.len() > 1 || sources.contains_key(&ValueAuthor::Unknown) {
             warn("these rows are not known to have one author; check each group before you vote");
         }
         // The blocks of a recovery may have been pruned.
-        if sources.contains_key(&Source::Recovery) || sources.contains_key(&Source::Unknown) {
+        if sources.contains_key(&ValueAuthor::Recovery)
+            || sources.contains_key(&ValueAuthor::Unknown)
+        {
             if *is_cumulative {
                 return Err(Failure::new(ExitCode::Refused, REPEATED_SETUP));
             }
@@ -125,7 +127,10 @@ async fn by_block(client: &Client, prefix: &[u8]) -> Result<BTreeMap<Sequence, R
     Ok(blocks)
 }
 
-async fn by_source(client: &Client, blocks: BTreeMap<Sequence, Rows>) -> BTreeMap<Source, Rows> {
+async fn by_source(
+    client: &Client,
+    blocks: BTreeMap<Sequence, Rows>,
+) -> BTreeMap<ValueAuthor, Rows> {
     let (mut blocks, mut sources) = (Vec::from_iter(blocks), BTreeMap::<_, Rows>::new());
     blocks.sort_by_key(|(_, rows)| rows.len());
     let mut browser = Browser::open(client).await.ok();
@@ -140,8 +145,8 @@ async fn by_source(client: &Client, blocks: BTreeMap<Sequence, Rows>) -> BTreeMa
         for request in requests.iter().rev() {
             let operation = request.request.operations().and_then(Operation::decode);
             let source = match operation {
-                Some(Operation::Recover(_)) => Source::Recovery,
-                _ => Source::Client(author_text(&request.author), request.author.client),
+                Some(Operation::Recover(_)) => ValueAuthor::Recovery,
+                _ => ValueAuthor::Client(author_text(&request.author), request.author.client),
             };
             let written = changes(&request.request, &request.result).into_iter();
             sources
@@ -149,17 +154,17 @@ async fn by_source(client: &Client, blocks: BTreeMap<Sequence, Rows>) -> BTreeMa
                 .or_default()
                 .extend(written.filter_map(|(key, _)| rows.remove_entry(&key)));
         }
-        sources.entry(Source::Unknown).or_default().append(&mut rows);
+        sources.entry(ValueAuthor::Unknown).or_default().append(&mut rows);
     }
     sources.retain(|_, rows| !rows.is_empty());
     sources
 }
 
-fn listing(source: &Source, rows: &Rows) -> String {
+fn listing(source: &ValueAuthor, rows: &Rows) -> String {
     let author = match source {
-        Source::Client(author, key) => format!("{} with the key {key}", shown(author, 80)),
-        Source::Unknown => "an author that is not known".to_owned(),
-        Source::Recovery => "the recovery".to_owned(),
+        ValueAuthor::Client(author, key) => format!("{} with the key {key}", shown(author, 80)),
+        ValueAuthor::Unknown => "an author that is not known".to_owned(),
+        ValueAuthor::Recovery => "the recovery".to_owned(),
     };
     let mut table = Table::new(&["key", "value"]);
     for (key, value) in rows.iter().take(ROWS_SHOWN_MAX) {

@@ -3,7 +3,7 @@
 use conclave_client_lib::Client;
 use conclave_config::ExitCode;
 use conclave_module::Module;
-use conclave_protocol::evidence::Proven;
+use conclave_protocol::evidence::ProvenEvidence;
 use conclave_protocol::governance::{
     EVIDENCE_BYTES_MAX, Motion, Operation, Overview, Proposal, Reply,
 };
@@ -23,7 +23,7 @@ use crate::cli::output::Failure;
 pub(in crate::cli) struct Vote {
     pub(in crate::cli) operation: Operation,
     /// The fault that the proposal's evidence proves, if it has any.
-    pub(in crate::cli) proven: Option<Proven>,
+    pub(in crate::cli) proven: Option<ProvenEvidence>,
     /// The consequences that the motion's words do not show.
     pub(in crate::cli) warnings: Vec<String>,
     /// The reserved prefix whose rows an application takes over. The owner has to see them before the vote is sent.
@@ -33,7 +33,7 @@ pub(in crate::cli) struct Vote {
 
 /// The risks that an owner has accepted with options.
 #[derive(Clone, Copy, Debug, Default)]
-pub(in crate::cli) struct Accepted {
+pub(in crate::cli) struct AcceptedRisks {
     /// Those to the quorum and to another organization's keys, and a deployment that may fail.
     pub(in crate::cli) force: bool,
     /// An upgrade that changes which fields are secret, or erases a stored field.
@@ -45,7 +45,7 @@ pub(in crate::cli) async fn proposal(
     client: &Client,
     overview: &Overview,
     (motion, evidence): (Motion, Option<Vec<u8>>),
-    accepted: Accepted,
+    accepted: AcceptedRisks,
 ) -> Result<Vote, Failure> {
     let proven = proven(client, &motion, evidence.as_deref())?;
     repeated::refuse(overview, &motion)?;
@@ -75,7 +75,7 @@ pub(in crate::cli) async fn approval(
     client: &Client,
     overview: &Overview,
     proposal: &Proposal,
-    accepted: Accepted,
+    accepted: AcceptedRisks,
 ) -> Result<Vote, Failure> {
     let mut evidence = None;
     if proposal.has_evidence {
@@ -106,7 +106,7 @@ fn proven(
     client: &Client,
     motion: &Motion,
     evidence: Option<&[u8]>,
-) -> Result<Option<Proven>, Failure> {
+) -> Result<Option<ProvenEvidence>, Failure> {
     let Some(evidence) = evidence.filter(|_| motion.module().is_none()) else { return Ok(None) };
     require_proofs(client.genesis(), "evidence")?;
     if evidence.len() > EVIDENCE_BYTES_MAX {
@@ -123,7 +123,7 @@ async fn check(
     client: &Client,
     overview: &Overview,
     (motion, evidence): (&Motion, Option<&[u8]>),
-    Accepted { force, field_changes }: Accepted,
+    AcceptedRisks { force, field_changes }: AcceptedRisks,
 ) -> Result<Vec<String>, Failure> {
     if motion.owner_join().is_some_and(Join::is_for_owner)
         && motion.first_keys().is_none()

@@ -5,12 +5,12 @@ use conclave_application::host::{Rows, Visitor, Writes};
 use std::ops::{Bound, ControlFlow};
 
 /// Rows with the writes of a run on top.
-pub(super) struct Written<'a, R> {
+pub(super) struct WrittenRows<'a, R> {
     pub(super) rows: &'a R,
     pub(super) writes: &'a Writes,
 }
 
-impl<R: Rows> Rows for Written<'_, R> {
+impl<R: Rows> Rows for WrittenRows<'_, R> {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Refused> {
         self.writes.get(key).map_or_else(|| self.rows.get(key), |value| Ok(value.clone()))
     }
@@ -67,7 +67,7 @@ mod tests {
     fn writes_add_replace_and_hide_rows_in_the_order_of_their_keys() {
         let put = |key: &str| (key.into(), Some(b"1".to_vec()));
         let writes = Writes::from([put("a"), put("b"), (b"d".to_vec(), None), put("g"), put("z")]);
-        let rows = Written { rows: &Old, writes: &writes };
+        let rows = WrittenRows { rows: &Old, writes: &writes };
         for (most, expected) in [(9, "a1b1f0g1"), (2, "a1b1"), (1, "a1")] {
             let mut seen = Vec::new();
             let mut visitor = |key: &[u8], value: &[u8]| {

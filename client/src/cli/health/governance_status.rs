@@ -319,7 +319,7 @@ mod tests {
     use conclave_protocol::applications::Deploy;
     use conclave_protocol::configuration::Configuration;
     use conclave_protocol::governance::{
-        Governance, Motion, Ownership, Pending, Step, WaitingOwner,
+        ConfigStep, Governance, Motion, Ownership, PendingChange, WaitingOwner,
     };
     use conclave_protocol::quorum::Faults;
     use conclave_protocol::types::{Epoch, Timestamp};
@@ -367,7 +367,7 @@ mod tests {
         let governance = Governance {
             ownerships: [(ReplicaId(1), ownership)].into(),
             proposals: vec![proposal],
-            pending: vec![Pending { number: 1, step: Step::Promote(ReplicaId(4)) }],
+            pending: vec![PendingChange { number: 1, step: ConfigStep::Promote(ReplicaId(4)) }],
             learners: [(ReplicaId(7), observer)].into(),
             ..Governance::default()
         };

@@ -9,7 +9,7 @@ use conclave_config::home::seals_file::SealsFile;
 use conclave_protocol::membership::Role;
 use serde_json::{Map, json};
 
-use super::input::{Input, Reading};
+use super::input::{Input, InputOptions};
 use super::{Import, key_column, leased_line};
 use crate::cli::common::closed_prefixes::closed_prefixes;
 use crate::cli::common::{Common, STATUS_TIMEOUT, closing, run_blocking};
@@ -29,7 +29,7 @@ impl Import {
 
     async fn check(&self, client: Option<&Client>, common: &Common) -> Result<(), Failure> {
         let reading = match client {
-            Some(client) => Reading {
+            Some(client) => InputOptions {
                 closed: closed_prefixes(client).await?,
                 ..self.reading_for(client).await?
             },
@@ -90,7 +90,7 @@ impl Import {
         Ok(())
     }
 
-    fn reading_of_home(&self, common: &Common) -> Result<Reading, Failure> {
+    fn reading_of_home(&self, common: &Common) -> Result<InputOptions, Failure> {
         let home = common.home()?;
         let (bytes_max, known) = (
             transaction_bytes_max(&home.genesis.limits),

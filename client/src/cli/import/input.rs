@@ -16,8 +16,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::mpsc;
 
-use super::meter::Counted;
-use super::pipeline::Progress;
+use super::meter::CountingReader;
+use super::pipeline::ImportProgress;
 use super::samples::Samples;
 use crate::cli::common::sealed_values::HIDDEN;
 use crate::cli::output::{Failure, printable};
@@ -33,7 +33,7 @@ pub(super) const PROGRESS: &str = "_import/";
 
 /// The user's options for reading a file, and the cluster's limits for its records.
 #[derive(Debug, Clone)]
-pub(super) struct Reading {
+pub(super) struct InputOptions {
     pub(super) options: Options,
     /// Whether rows that look like those of an export are stored as they are written.
     pub(super) takes_exports: bool,
@@ -87,12 +87,12 @@ impl Input {
     }
 
     /// Reads a regular file to its end.
-    pub(super) fn check(&self, reading: &Reading) -> Result<Samples, Failure> {
+    pub(super) fn check(&self, reading: &InputOptions) -> Result<Samples, Failure> {
         let file =
             self.file.try_clone().map_err(|error| Failure::file("read", &self.path, &error))?;
         let mut records =
             reading.open(file, Arc::default()).map_err(|error| self.invalid(&error))?;
-        let mut notes = Notes::default();
+        let mut notes = RecordNotes::default();
         let mut samples = Samples::default();
         while let Some(found) = reading.next(&mut records) {
             let found = found.map_err(|error| self.invalid(&error))?;
@@ -115,12 +115,12 @@ impl Input {
     /// interrupt.
     pub(super) fn stream(
         self,
-        reading: Reading,
+        reading: InputOptions,
         bytes: Arc<AtomicU64>,
     ) -> mpsc::Receiver<Result<ParsedRecord, RecordError>> {
         let (sender, receiver) = mpsc::channel(AHEAD_MAX);
         std::thread::spawn(move || {
-            let mut notes = Notes::default();
+            let mut notes = RecordNotes::default();
             let checked = self.is_regular();
             let mut records = match reading.open(self.file, bytes) {
                 Ok(records) => records,
@@ -153,9 +153,9 @@ impl Input {
     }
 }
 
-impl Reading {
+impl InputOptions {
     fn open(&self, file: File, bytes: Arc<AtomicU64>) -> Result<Pass, RecordError> {
-        let records = open(Counted::new(file, bytes), &self.options)?;
+        let records = open(CountingReader::new(file, bytes), &self.options)?;
         if let Some(source) = records.key_source() {
             self.key_source.get_or_init(|| source);
         }
@@ -336,14 +336,14 @@ fn admit(
 /// Whether a record is the progress key of an import.
 pub(crate) fn is_progress(key: &[u8], value: &[u8]) -> bool {
     let named = key.windows(PROGRESS.len()).any(|part| part == PROGRESS.as_bytes());
-    named && serde_json::from_slice::<Progress>(value).is_ok()
+    named && serde_json::from_slice::<ImportProgress>(value).is_ok()
 }
 
 /// Shows the first notes about records on stderr.
 #[derive(Debug, Default)]
-struct Notes(u64);
+struct RecordNotes(u64);
 
-impl Notes {
+impl RecordNotes {
     fn show(&mut self, found: &ParsedRecord) {
         let Some(note) = &found.note else { return };
         self.0 += 1;
@@ -384,7 +384,7 @@ mod tests {
 
     #[test]
     fn progress_records_of_other_imports_are_not_imported_as_data() {
-        let progress = Progress::start().encode();
+        let progress = ImportProgress::start().encode();
         for (key, value, is_data) in [
             ("_import/a.csv", progress.as_slice(), false),
             ("acme/_import/a.csv", &progress, false),

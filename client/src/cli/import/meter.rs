@@ -38,7 +38,7 @@ impl Meter {
         Self { bytes: Arc::default(), length, bar, shown: Cell::new(Instant::now()) }
     }
 
-    /// The counter of bytes read, for [`Counted`].
+    /// The counter of bytes read, for [`CountingReader`].
     #[must_use]
     pub fn bytes(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.bytes)
@@ -75,12 +75,12 @@ fn line(records: u64, bytes: u64, length: u64) -> String {
 
 /// A file that counts the bytes read from it.
 #[derive(Debug)]
-pub struct Counted {
+pub struct CountingReader {
     file: std::fs::File,
     bytes: Arc<AtomicU64>,
 }
 
-impl Counted {
+impl CountingReader {
     /// A file whose reads are added to `bytes`.
     #[must_use]
     pub fn new(file: std::fs::File, bytes: Arc<AtomicU64>) -> Self {
@@ -88,7 +88,7 @@ impl Counted {
     }
 }
 
-impl Read for Counted {
+impl Read for CountingReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.file.read(buffer)?;
         self.bytes.fetch_add(read as u64, Ordering::Relaxed);

@@ -35,9 +35,9 @@ use tokio::sync::mpsc;
 use super::common::visibility::Visibility;
 use super::common::{Common, run_blocking};
 use super::output::{Failure, Format, print, print_json};
-use input::{Input, Reading};
+use input::{Input, InputOptions};
 use meter::Meter;
-use pipeline::{Imported, Pipeline, Shape, Stopped, overhead_of_one};
+use pipeline::{Imported, Pipeline, PipelineLimits, Stopped, overhead_of_one};
 use resuming::{Checkpoint, skip};
 use samples::Samples;
 use sealing::Sender;
@@ -115,7 +115,7 @@ pub(super) struct Import {
 }
 
 /// The result of an import that ran to its end.
-pub(in crate::cli) struct Finished {
+pub(in crate::cli) struct FinishedImport {
     /// Records of the file that were in the ledger before.
     skipped: u64,
     /// Later records that were left out for their lease.
@@ -160,7 +160,7 @@ impl Import {
         let started = Instant::now();
         let imported = self.import(&client, |advice| common.if_interrupted(advice)).await;
         client.close().await;
-        let Finished { skipped, leased, imported, key_source } = imported?;
+        let FinishedImport { skipped, leased, imported, key_source } = imported?;
         if imported.transactions > 0 {
             common.written(imported.height);
         }
@@ -208,7 +208,7 @@ impl Import {
         &self,
         client: &Client,
         begun: impl FnOnce(String),
-    ) -> Result<Finished, Failure> {
+    ) -> Result<FinishedImport, Failure> {
         let reading = self.reading_for(client).await?;
         let (input, samples) = open_checked(self.file.clone(), reading.clone()).await?;
         if !self.visibility.sealed_for.readers.is_empty() || client.has_encryption_key() {
@@ -224,7 +224,7 @@ impl Import {
         }
         let meter = Meter::new(input.length());
         let (mixed, key_source) = (Arc::clone(&reading.mixed), Arc::clone(&reading.key_source));
-        let finished = |(imported, leased)| Finished {
+        let finished = |(imported, leased)| FinishedImport {
             skipped: start.records,
             leased,
             imported,
@@ -236,7 +236,7 @@ impl Import {
         if first.is_none() && start.finished {
             return Ok(finished((Imported::default(), 0)));
         }
-        let shape = Shape {
+        let shape = PipelineLimits {
             records_max: usize::from(self.batch),
             bytes_max: TRANSACTION_BYTES_MAX.min(client.limits().request_bytes_max as usize / 2),
             window: WINDOW,
@@ -282,7 +282,7 @@ impl Import {
     }
 
     /// As [`Self::reading`], with the prefix, limits and seals that the cluster has now.
-    async fn reading_for(&self, client: &Client) -> Result<Reading, Failure> {
+    async fn reading_for(&self, client: &Client) -> Result<InputOptions, Failure> {
         client.learn_prefix().await?;
         let in_force = (Limits::clone(&client.limits()), client.announced_list().await?);
         self.reading(client.prefix(), in_force, client.transaction_bytes_max())
@@ -294,7 +294,7 @@ impl Import {
         own: &[u8],
         (limits, seals): (Limits, Arc<Seals>),
         transaction_bytes_max: usize,
-    ) -> Result<Reading, Failure> {
+    ) -> Result<InputOptions, Failure> {
         let named = self.layout.or_else(|| Layout::named(&self.file));
         let header = match self.columns.as_slice() {
             [] if self.header => Header::FirstLine,
@@ -310,7 +310,7 @@ impl Import {
         let layout = named.or(csv.then_some(Layout::Csv));
         let progress_key = self.checkpoint(own).key;
         let overhead = overhead_of_one(&progress_key, seals.over(&progress_key).is_some());
-        Ok(Reading {
+        Ok(InputOptions {
             options: Options {
                 layout,
                 key: self.key.clone(),
@@ -333,7 +333,7 @@ impl Import {
 }
 
 /// Opens a file. A regular one is read to its end, so that a mistake in it is found before anything is written.
-async fn open_checked(file: PathBuf, reading: Reading) -> Result<(Input, Samples), Failure> {
+async fn open_checked(file: PathBuf, reading: InputOptions) -> Result<(Input, Samples), Failure> {
     // The check may take long. On the thread of the command it would silence the client, and replicas would close its
     // connections.
     run_blocking(move || {

@@ -26,7 +26,7 @@ use super::sealed_digest::{Keyed, SealedDigest};
 /// The value of the progress key. It is JSON, so that `get` shows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Progress {
+pub struct ImportProgress {
     /// The number of records from the start of the file that are imported.
     pub records: u64,
     /// A digest of those records, by which a later import recognizes the file. It confirms no guess of a sealed value.
@@ -35,7 +35,7 @@ pub struct Progress {
     pub finished: bool,
 }
 
-impl Progress {
+impl ImportProgress {
     /// The progress before the first record.
     #[must_use]
     pub fn start() -> Self {
@@ -76,7 +76,7 @@ impl Progress {
 
 /// The limits for the size of a transaction and for the number of transactions in flight.
 #[derive(Debug, Clone, Copy)]
-pub struct Shape {
+pub struct PipelineLimits {
     /// The most records of a transaction.
     pub records_max: usize,
     /// The most bytes of a transaction's keys and values; a single record may exceed it.
@@ -137,7 +137,7 @@ pub enum Stopped {
 
 /// The records of one transaction, kept so that it can be sent again.
 #[derive(Debug, Clone)]
-struct Run {
+struct RecordRun {
     first: u64,
     last: u64,
     records: u64,
@@ -164,7 +164,7 @@ fn transaction(
 
 /// The most bytes of a transaction with a single record, beside the record's key and value.
 pub(super) fn overhead_of_one(progress_key: &[u8], is_sealed: bool) -> usize {
-    let mut longest = Progress { records: u64::MAX, ..Progress::start() }.encode();
+    let mut longest = ImportProgress { records: u64::MAX, ..ImportProgress::start() }.encode();
     if is_sealed {
         longest.resize(sealed_bytes(longest.len()), 0);
     }
@@ -178,16 +178,16 @@ type Answer = Result<Committed, ClientError>;
 pub struct Pipeline<F> {
     submit: F,
     progress_key: Vec<u8>,
-    shape: Shape,
+    shape: PipelineLimits,
     /// The value of the progress key after all runs that were sent so far.
     held: Option<Vec<u8>>,
     /// Its digest lacks the sealed values.
-    progress: Progress,
+    progress: ImportProgress,
     pub(super) sealed: SealedDigest,
     puts: Vec<Operation>,
     bytes: usize,
     lines: (u64, u64),
-    in_flight: VecDeque<(Run, JoinHandle<Answer>)>,
+    in_flight: VecDeque<(RecordRun, JoinHandle<Answer>)>,
     imported: Imported,
 }
 
@@ -200,9 +200,9 @@ where
     pub fn new(
         submit: F,
         progress_key: Vec<u8>,
-        shape: Shape,
+        shape: PipelineLimits,
         held: Option<Vec<u8>>,
-        progress: Progress,
+        progress: ImportProgress,
     ) -> Self {
         Self {
             submit,
@@ -302,21 +302,21 @@ where
     async fn send(&mut self, finished: bool) -> Result<(), Stopped> {
         self.progress.finished = finished;
         let digest = self.sealed.publish(self.progress.digest);
-        let after = Progress { digest, ..self.progress }.encode();
+        let after = ImportProgress { digest, ..self.progress }.encode();
         let before = self.held.replace(after.clone());
         let puts = std::mem::take(&mut self.puts);
         let records = puts.len() as u64;
         self.bytes = 0;
         let transaction = transaction(&self.progress_key, before, puts, after.clone());
         let (first, last) = self.lines;
-        self.submit(Run { first, last, records, after, transaction });
+        self.submit(RecordRun { first, last, records, after, transaction });
         while self.in_flight.len() >= self.shape.window.max(1) {
             self.settle_first().await?;
         }
         Ok(())
     }
 
-    fn submit(&mut self, run: Run) {
+    fn submit(&mut self, run: RecordRun) {
         let answer = tokio::spawn((self.submit)(run.transaction.clone()));
         self.in_flight.push_back((run, answer));
     }
@@ -341,7 +341,7 @@ where
     }
 
     /// Sends `first` and all runs behind it again, once none of them is in flight any more.
-    async fn restore_order(&mut self, first: Run) -> Result<(), Stopped> {
+    async fn restore_order(&mut self, first: RecordRun) -> Result<(), Stopped> {
         let mut runs = VecDeque::from([first]);
         for (run, answer) in std::mem::take(&mut self.in_flight) {
             // This answer is not needed: the next one shows which runs took effect.
@@ -381,13 +381,13 @@ where
         Ok(())
     }
 
-    fn count(&mut self, run: &Run, committed: &Committed) {
+    fn count(&mut self, run: &RecordRun, committed: &Committed) {
         self.imported.records += run.records;
         self.imported.transactions += 1;
         self.imported.height = committed.height.0;
     }
 
-    fn stopped(&mut self, run: &Run, error: ClientError) -> Stopped {
+    fn stopped(&mut self, run: &RecordRun, error: ClientError) -> Stopped {
         self.abandon();
         if run.records == 0 {
             // Only the reset of the progress key and the end of the file are runs without records.
@@ -488,7 +488,7 @@ mod tests {
             .collect()
     }
 
-    const SHAPE: Shape = Shape { records_max: 10, bytes_max: 1 << 20, window: 4 };
+    const SHAPE: PipelineLimits = PipelineLimits { records_max: 10, bytes_max: 1 << 20, window: 4 };
 
     fn run<T>(future: impl Future<Output = T>) -> T {
         tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(future)
@@ -499,7 +499,7 @@ mod tests {
         store: &Arc<Mutex<Store>>,
         records: Vec<Record>,
         held: Option<Vec<u8>>,
-        progress: Progress,
+        progress: ImportProgress,
         delay: fn(u64) -> usize,
     ) -> Result<Imported, Stopped> {
         let sent = Arc::new(Mutex::new(0u64));
@@ -522,7 +522,7 @@ mod tests {
         pipeline.finish(true).await
     }
 
-    fn held(store: &Arc<Mutex<Store>>) -> Option<(Vec<u8>, Progress)> {
+    fn held(store: &Arc<Mutex<Store>>) -> Option<(Vec<u8>, ImportProgress)> {
         let value = store.lock().unwrap().keys.get(&b"progress"[..]).cloned()?;
         let progress = serde_json::from_slice(&value).unwrap();
         Some((value, progress))
@@ -533,7 +533,7 @@ mod tests {
         run(async {
             let store = Arc::default();
             let imported =
-                import(&store, records(0..35), None, Progress::start(), |_| 0).await.unwrap();
+                import(&store, records(0..35), None, ImportProgress::start(), |_| 0).await.unwrap();
             assert_eq!((imported.records, imported.transactions), (35, 4));
             let (_, progress) = held(&store).unwrap();
             assert_eq!((progress.records, progress.finished), (35, true));
@@ -548,7 +548,7 @@ mod tests {
             // Later ones run first.
             let delay = |sent: u64| 20usize.saturating_sub(usize::try_from(sent).unwrap() * 2);
             let imported =
-                import(&store, records(0..95), None, Progress::start(), delay).await.unwrap();
+                import(&store, records(0..95), None, ImportProgress::start(), delay).await.unwrap();
             assert_eq!(imported.records, 95);
             let store = store.lock().unwrap();
             assert!(store.failed_compares > 0, "no transaction overtook another");
@@ -561,8 +561,9 @@ mod tests {
         run(async {
             let store = Arc::default();
             let delay = |sent: u64| if sent == 5 { 50 } else { 0 };
-            let imported =
-                import(&store, records(0..990), None, Progress::start(), delay).await.unwrap();
+            let imported = import(&store, records(0..990), None, ImportProgress::start(), delay)
+                .await
+                .unwrap();
             assert_eq!((imported.records, imported.transactions), (990, 100));
             let store = store.lock().unwrap();
             let window = u64::try_from(SHAPE.window).unwrap();
@@ -577,8 +578,9 @@ mod tests {
             run(async {
                 let store =
                     Arc::new(Mutex::new(Store { closes: Some((3, ran)), ..Store::default() }));
-                let imported =
-                    import(&store, records(0..95), None, Progress::start(), |_| 0).await.unwrap();
+                let imported = import(&store, records(0..95), None, ImportProgress::start(), |_| 0)
+                    .await
+                    .unwrap();
                 assert_eq!((imported.records, imported.transactions), (95, 10), "{ran}");
                 let store = store.lock().unwrap();
                 assert_eq!((store.keys.len(), store.puts), (96, 95 + 10), "{ran}");
@@ -591,7 +593,7 @@ mod tests {
         run(async {
             let store = Arc::new(Mutex::new(Store { not_sent: Some(3), ..Store::default() }));
             let imported =
-                import(&store, records(0..95), None, Progress::start(), |_| 0).await.unwrap();
+                import(&store, records(0..95), None, ImportProgress::start(), |_| 0).await.unwrap();
             assert_eq!((imported.records, imported.transactions), (95, 10));
             assert_eq!(store.lock().unwrap().puts, 95 + 10);
         });
@@ -604,7 +606,7 @@ mod tests {
             let store = Arc::clone(store);
             async move { store.lock().unwrap().run(&transaction) }
         };
-        let progress = Progress::start();
+        let progress = ImportProgress::start();
         let mut pipeline =
             Pipeline::new(submit, b"progress".to_vec(), SHAPE, Some(value), progress);
         pipeline.start_over().await?;
@@ -618,13 +620,13 @@ mod tests {
     fn an_import_that_starts_over_and_fails_leaves_no_progress_of_the_earlier_one() {
         run(async {
             let store = Arc::default();
-            import(&store, records(0..5), None, Progress::start(), |_| 0).await.unwrap();
+            import(&store, records(0..5), None, ImportProgress::start(), |_| 0).await.unwrap();
             store.lock().unwrap().refuse_key = Some(b"k003".to_vec());
             let stopped = import_again(&store).await.unwrap_err();
             assert!(matches!(stopped, Stopped::Transaction { .. }), "{stopped}");
-            assert_eq!(held(&store).unwrap().1, Progress::start());
+            assert_eq!(held(&store).unwrap().1, ImportProgress::start());
             store.lock().unwrap().refuse_key = Some(b"progress".to_vec());
-            let value = records(0..5).iter().fold(Progress::start(), |all, it| all.after(it));
+            let value = records(0..5).iter().fold(ImportProgress::start(), |all, it| all.after(it));
             store.lock().unwrap().keys.insert(b"progress".to_vec(), value.encode());
             let stopped = import_again(&store).await.unwrap_err();
             assert!(matches!(stopped, Stopped::Note { finished: false, .. }), "{stopped}");
@@ -636,7 +638,7 @@ mod tests {
         for ran in [true, false] {
             run(async {
                 let store = Arc::default();
-                import(&store, records(0..5), None, Progress::start(), |_| 0).await.unwrap();
+                import(&store, records(0..5), None, ImportProgress::start(), |_| 0).await.unwrap();
                 // The second transaction resets the progress key, and the third has all records.
                 store.lock().unwrap().closes = Some((3, ran));
                 let imported = import_again(&store).await.unwrap();
@@ -652,7 +654,7 @@ mod tests {
             let record = Record { line: 1, key: b"deals/7".to_vec(), value: value.to_vec() };
             let mut found = ParsedRecord::new(record);
             found.is_sealed = is_sealed;
-            Progress::start().after_found(&found)
+            ImportProgress::start().after_found(&found)
         };
         assert_eq!(after(b"410", true), after(b"390", true));
         assert_ne!(after(b"410", false), after(b"390", false));
@@ -667,7 +669,7 @@ mod tests {
                 async move { store.lock().unwrap().run(&transaction) }
             };
             let mut pipeline =
-                Pipeline::new(submit, b"progress".to_vec(), SHAPE, None, Progress::start());
+                Pipeline::new(submit, b"progress".to_vec(), SHAPE, None, ImportProgress::start());
             for (index, record) in records(0..3).into_iter().enumerate() {
                 let mut found = ParsedRecord::new(record);
                 found.is_data = index != 1;
@@ -687,8 +689,9 @@ mod tests {
                 refuse_key: Some(b"k015".to_vec()),
                 ..Store::default()
             }));
-            let stopped =
-                import(&store, records(0..95), None, Progress::start(), |_| 0).await.unwrap_err();
+            let stopped = import(&store, records(0..95), None, ImportProgress::start(), |_| 0)
+                .await
+                .unwrap_err();
             assert_eq!(stopped.to_string().split(':').next(), Some("lines 12 to 21"), "{stopped}");
             assert_eq!(held(&store).unwrap().1.records, 10);
             assert_eq!(store.lock().unwrap().keys.len(), 11);
@@ -699,15 +702,16 @@ mod tests {
     fn a_resumed_import_continues_after_the_last_transaction() {
         run(async {
             let store = Arc::default();
-            import(&store, records(0..20), None, Progress::start(), |_| 0).await.unwrap();
+            import(&store, records(0..20), None, ImportProgress::start(), |_| 0).await.unwrap();
             let (value, progress) = held(&store).unwrap();
             let imported =
                 import(&store, records(20..33), Some(value), progress, |_| 0).await.unwrap();
             assert_eq!(imported.records, 13);
             // The digest is the same as if one import had written all records.
             let (_, resumed) = held(&store).unwrap();
-            let whole =
-                records(0..33).iter().fold(Progress::start(), |progress, r| progress.after(r));
+            let whole = records(0..33)
+                .iter()
+                .fold(ImportProgress::start(), |progress, r| progress.after(r));
             assert_eq!((resumed.records, resumed.digest), (33, whole.digest));
         });
     }
@@ -716,10 +720,11 @@ mod tests {
     fn a_progress_key_that_another_import_changed_stops_the_import() {
         run(async {
             let store: Arc<Mutex<Store>> = Arc::default();
-            let other = Progress { records: 7, ..Progress::start() }.encode();
+            let other = ImportProgress { records: 7, ..ImportProgress::start() }.encode();
             store.lock().unwrap().keys.insert(b"progress".to_vec(), other);
-            let stopped =
-                import(&store, records(0..5), None, Progress::start(), |_| 0).await.unwrap_err();
+            let stopped = import(&store, records(0..5), None, ImportProgress::start(), |_| 0)
+                .await
+                .unwrap_err();
             assert!(matches!(stopped, Stopped::Overtaken { .. }), "{stopped}");
             assert_eq!(store.lock().unwrap().keys.len(), 1);
         });

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 
 use super::Import;
 use super::input::PROGRESS;
-use super::pipeline::Progress;
+use super::pipeline::ImportProgress;
 use super::sealed_digest::SealedDigest;
 use super::sealing::Sender;
 use crate::cli::output::{Failure, printable};
@@ -71,7 +71,7 @@ impl Import {
             let (entries, _, _) = client.prefixed(&piped, PIPES_MAX).await?;
             let unfinished = entries.iter().filter_map(|entry| {
                 let name = &entry.key[client.prefix().len() + PROGRESS.len()..];
-                let progress = serde_json::from_slice::<Progress>(&entry.value).ok();
+                let progress = serde_json::from_slice::<ImportProgress>(&entry.value).ok();
                 Some((name, progress.filter(|progress| !progress.finished)?))
             });
             for (name, progress) in unfinished.take(UNFINISHED_MAX) {
@@ -88,9 +88,9 @@ impl Import {
     }
 
     /// The progress from which to start, according to the value of the progress key.
-    pub(super) fn start(&self, held: Option<&[u8]>) -> Result<Progress, Failure> {
-        let Some(held) = held else { return Ok(Progress::start()) };
-        let progress: Progress = serde_json::from_slice(held).map_err(|error| {
+    pub(super) fn start(&self, held: Option<&[u8]>) -> Result<ImportProgress, Failure> {
+        let Some(held) = held else { return Ok(ImportProgress::start()) };
+        let progress: ImportProgress = serde_json::from_slice(held).map_err(|error| {
             Failure::invalid(format!(
                 "the progress key of this import holds no progress ({error}); choose another --name"
             ))
@@ -106,7 +106,7 @@ impl Import {
                 thousands(progress.records)
             );
         }
-        Ok(Progress::start())
+        Ok(ImportProgress::start())
     }
 }
 
@@ -138,10 +138,10 @@ fn piped_name() -> String {
 pub(super) async fn skip(
     sender: Option<&Sender>,
     records: &mut mpsc::Receiver<Result<ParsedRecord, RecordError>>,
-    start: &Progress,
+    start: &ImportProgress,
     file: &Path,
-) -> Result<(Progress, SealedDigest), Failure> {
-    let mut reached = Progress::start();
+) -> Result<(ImportProgress, SealedDigest), Failure> {
+    let mut reached = ImportProgress::start();
     let (mut sealed, mut values) = (SealedDigest::default(), HashMap::new());
     while reached.records < start.records {
         let Some(found) = records.recv().await else { break };

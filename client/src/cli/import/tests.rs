@@ -1,6 +1,6 @@
 //! Tests of the command as a whole, from its arguments to the records that it would write.
 
-use super::pipeline::Progress;
+use super::pipeline::ImportProgress;
 use super::*;
 use conclave_records::Record;
 
@@ -24,11 +24,11 @@ fn a_checkpoint_has_the_files_name_and_lies_under_the_clients_prefix() {
 #[test]
 fn an_import_is_continued_only_when_asked() {
     for finished in [false, true] {
-        let held = Progress { records: 7, finished, ..Progress::start() };
+        let held = ImportProgress { records: 7, finished, ..ImportProgress::start() };
         assert_eq!(import(true).start(Some(&held.encode())).unwrap(), held);
-        assert_eq!(import(false).start(Some(&held.encode())).unwrap(), Progress::start());
+        assert_eq!(import(false).start(Some(&held.encode())).unwrap(), ImportProgress::start());
     }
-    assert_eq!(import(true).start(None).unwrap(), Progress::start());
+    assert_eq!(import(true).start(None).unwrap(), ImportProgress::start());
 }
 
 #[test]
@@ -39,7 +39,7 @@ fn a_progress_key_that_holds_something_else_is_not_overwritten() {
     }
 }
 
-fn reading() -> Reading {
+fn reading() -> InputOptions {
     Import { key: None, ..import(false) }.reading(b"", Default::default(), 2 << 20).unwrap()
 }
 
@@ -55,9 +55,9 @@ fn the_largest_record_takes_all_room_that_a_transaction_has() {
         *sent.lock().unwrap() = conclave_protocol::wire::encode(&transaction).len();
         async { Err(ClientError::Stopped) }
     };
-    let progress = Progress { records: u64::MAX - 1, ..Progress::start() };
+    let progress = ImportProgress { records: u64::MAX - 1, ..ImportProgress::start() };
     let key = Checkpoint::new(b"acme/", import.file_name().unwrap(), false).key;
-    let shape = Shape { records_max: 200, bytes_max: TRANSACTION_BYTES_MAX, window: 1 };
+    let shape = PipelineLimits { records_max: 200, bytes_max: TRANSACTION_BYTES_MAX, window: 1 };
     let held = Some(progress.encode());
     let mut pipeline = Pipeline::new(submit, key, shape, held, progress);
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
@@ -70,10 +70,13 @@ fn the_largest_record_takes_all_room_that_a_transaction_has() {
 }
 
 /// The keys of the records after `start`, and the progress at that point.
-fn continued(text: &str, start: &Progress) -> Result<(Vec<Vec<u8>>, Progress), Failure> {
+fn continued(
+    text: &str,
+    start: &ImportProgress,
+) -> Result<(Vec<Vec<u8>>, ImportProgress), Failure> {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), text).unwrap();
-    let reading = Reading { options: Options::default(), ..reading() };
+    let reading = InputOptions { options: Options::default(), ..reading() };
     let mut records = Input::open(file.path()).unwrap().stream(reading, Arc::default());
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     runtime.block_on(async {
@@ -86,8 +89,8 @@ fn continued(text: &str, start: &Progress) -> Result<(Vec<Vec<u8>>, Progress), F
     })
 }
 
-fn progress_of(records: &[(&str, &str)]) -> Progress {
-    records.iter().fold(Progress::start(), |progress, (key, value)| {
+fn progress_of(records: &[(&str, &str)]) -> ImportProgress {
+    records.iter().fold(ImportProgress::start(), |progress, (key, value)| {
         progress.after(&Record { line: 0, key: (*key).into(), value: (*value).into() })
     })
 }
@@ -98,7 +101,7 @@ fn an_import_continues_after_the_imported_records_only_if_they_are_unchanged() {
     let (left, progress) = continued("k,v\na,1\nb,2\nc,3\n", &two).unwrap();
     assert_eq!((left, progress), (vec![b"c".to_vec()], two.clone()));
     // A file that was imported whole, and has grown since.
-    let whole = Progress { finished: true, ..two.clone() };
+    let whole = ImportProgress { finished: true, ..two.clone() };
     assert_eq!(continued("k,v\na,1\nb,2\nc,3\n", &whole).unwrap().0, [b"c"]);
     for changed in ["k,v\na,1\nb,X\nc,3\n", "k,v\na,1\n"] {
         let refused = continued(changed, &two).unwrap_err();

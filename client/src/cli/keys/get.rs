@@ -21,7 +21,7 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Instant;
 
-use super::key_source::{Key, KeySource, Origin, Part, has_revisions};
+use super::key_source::{Key, KeyPage, KeySource, ReplyOrigin, has_revisions};
 use super::pages::Pages;
 use crate::cli::common::disclosing::Labels;
 use crate::cli::common::observer::connect_to_observer;
@@ -66,7 +66,7 @@ pub(crate) struct Get {
     limit: Option<u32>,
     /// Orders the keys
     #[arg(long, ignore_case = true, value_name = "ORDER")]
-    order: Option<Order>,
+    order: Option<SortDirection>,
     /// The field to sort the keys by
     #[arg(long, ignore_case = true, value_name = "FIELD")]
     sort_by: Option<SortBy>,
@@ -112,7 +112,7 @@ pub(crate) struct Get {
 
 /// The directions of `--order`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Order {
+enum SortDirection {
     Ascend,
     Descend,
 }
@@ -157,11 +157,11 @@ impl Level {
 }
 
 /// A summary of the range that was read.
-struct Read {
+struct RangeSummary {
     count: usize,
     /// The lowest and the highest height at which a page was read.
     heights: RangeInclusive<u64>,
-    last: Origin,
+    last: ReplyOrigin,
 }
 
 impl Get {
@@ -214,7 +214,7 @@ impl Get {
                 let file = ReceiptFile::open(path).await?;
                 let part = closing(
                     &client,
-                    Part::proven(&client, &key, self.disclose.then_some(&self.labels)),
+                    KeyPage::proven(&client, &key, self.disclose.then_some(&self.labels)),
                 )
                 .await?;
                 self.print_key(format, file, &key, part.with_protection(&client)).await?
@@ -263,7 +263,8 @@ impl Get {
     }
 
     fn is_sorted(&self) -> bool {
-        self.sort_by.is_some_and(|by| by != SortBy::Key) || self.order == Some(Order::Descend)
+        self.sort_by.is_some_and(|by| by != SortBy::Key)
+            || self.order == Some(SortDirection::Descend)
     }
 
     fn source<'a>(&self, client: &'a Client, keys: KeyRange, at_revision: bool) -> KeySource<'a> {
@@ -288,12 +289,12 @@ impl Get {
         client: &Client,
         key: &[u8],
         at_revision: bool,
-    ) -> Result<Part, Failure> {
+    ) -> Result<KeyPage, Failure> {
         let mut part = if at_revision {
             self.source(client, KeyRange::key(key), true).next().await?.ok_or_else(no_reply)?
         } else {
             let (found, committed) = client.get(key).await?;
-            Part::of_transaction(Vec::from_iter(found), false, &committed)
+            KeyPage::of_transaction(Vec::from_iter(found), false, &committed)
         }
         .with_protection(client);
         // A script must not take an envelope for the value.
@@ -313,7 +314,7 @@ impl Get {
         format: Format,
         receipt: ReceiptFile,
         key: &[u8],
-        Part { keys, count, mut origin }: Part,
+        KeyPage { keys, count, mut origin }: KeyPage,
     ) -> Result<usize, Failure> {
         let printed = !receipt.takes_stdout();
         let proof =
@@ -337,7 +338,7 @@ impl Get {
             }
             return Ok(count);
         }
-        let read = Read { count, heights: origin.height..=origin.height, last: origin };
+        let read = RangeSummary { count, heights: origin.height..=origin.height, last: origin };
         let text = match format {
             _ if !printed => Vec::new(),
             _ if self.count_only => count_text(format, &read),
@@ -370,7 +371,7 @@ impl Get {
         source: KeySource<'_>,
     ) -> Result<usize, Failure> {
         let printed = !receipt.takes_stdout();
-        let Read { count, last, .. } = if self.count_only || !printed {
+        let RangeSummary { count, last, .. } = if self.count_only || !printed {
             let read = receipt.closing(client, self.read(client, source, |_| None)).await?;
             if printed {
                 print_aside(count_text(format, &read)).await?;
@@ -407,7 +408,7 @@ impl Get {
         format: Format,
         client: &Client,
         source: KeySource<'_>,
-    ) -> Result<Read, Failure> {
+    ) -> Result<RangeSummary, Failure> {
         let mut first = true;
         let reading = self.read(client, source, |page| {
             let start = std::mem::take(&mut first);
@@ -430,9 +431,9 @@ impl Get {
         client: &Client,
         mut source: KeySource<'_>,
         mut show: impl FnMut(Vec<Key>) -> Option<Vec<u8>>,
-    ) -> Result<Read, Failure> {
+    ) -> Result<RangeSummary, Failure> {
         let mut count = 0;
-        let mut last: Option<Origin> = None;
+        let mut last: Option<ReplyOrigin> = None;
         let (mut lowest, mut highest) = (u64::MAX, 0);
         loop {
             let part = match source.next().await {
@@ -463,7 +464,7 @@ impl Get {
         let mut last = last.ok_or_else(no_reply)?;
         // A watch that began after the last page's revision would miss changes of the earlier pages.
         last.revision = last.revision.filter(|_| lowest == highest);
-        Ok(Read { count, heights: lowest..=highest, last })
+        Ok(RangeSummary { count, heights: lowest..=highest, last })
     }
 
     /// Sorts all entries and cuts them at the limit; returns whether any were left out.
@@ -481,7 +482,7 @@ impl Get {
             SortBy::Version => entries.sort_by_key(|key| key.entry.version),
             SortBy::Value => entries.sort_by(|a, b| a.entry.value.cmp(&b.entry.value)),
         }
-        if self.order == Some(Order::Descend) {
+        if self.order == Some(SortDirection::Descend) {
             entries.reverse();
         }
         let limit = self.limit().map_or(entries.len(), |limit| limit as usize);
@@ -549,8 +550,8 @@ fn no_reply() -> Failure {
 const START_JSON: &[u8] = b"{\"entries\":[";
 
 /// The end of the JSON document, after the entries of a range.
-fn end_json(Read { count, heights, last }: &Read) -> Vec<u8> {
-    let Origin { more, height, revision, .. } = last;
+fn end_json(RangeSummary { count, heights, last }: &RangeSummary) -> Vec<u8> {
+    let ReplyOrigin { more, height, revision, .. } = last;
     let heights = heights_json(heights);
     let revision = revision.map(|it| format!(",\"revision\":{it}")).unwrap_or_default();
     let fields = format!("\"count\":{count},\"more\":{more},\"height\":{height}");
@@ -563,7 +564,7 @@ fn heights_json(heights: &RangeInclusive<u64>) -> Value {
 }
 
 /// The output of `--count-only`.
-fn count_text(format: Format, Read { count, heights, last }: &Read) -> Vec<u8> {
+fn count_text(format: Format, RangeSummary { count, heights, last }: &RangeSummary) -> Vec<u8> {
     if format != Format::Json {
         return format!("{count}\n").into_bytes();
     }

@@ -29,15 +29,15 @@ pub(crate) enum KeySource<'a> {
 }
 
 /// The content of one reply.
-pub(crate) struct Part {
+pub(crate) struct KeyPage {
     pub(crate) keys: Vec<Key>,
     /// The number of these keys, or of those that were only counted.
     pub(crate) count: usize,
-    pub(crate) origin: Origin,
+    pub(crate) origin: ReplyOrigin,
 }
 
 /// The state that a reply shows.
-pub(crate) struct Origin {
+pub(crate) struct ReplyOrigin {
     pub(crate) height: u64,
     pub(crate) revision: Option<Revision>,
     /// Whether the range has more keys than the limit allows.
@@ -70,31 +70,31 @@ impl<'a> KeySource<'a> {
     }
 
     /// The next part; `None` after the last one. Even an empty range has one.
-    pub(crate) async fn next(&mut self) -> Result<Option<Part>, CallFailure> {
+    pub(crate) async fn next(&mut self) -> Result<Option<KeyPage>, CallFailure> {
         Ok(match self {
             Self::Transactions(pages) => {
                 pages.next().await?.map(|Page { entries, more, committed }| {
-                    Part::of_transaction(entries, more, &committed)
+                    KeyPage::of_transaction(entries, more, &committed)
                 })
             }
             Self::AtRevision { pages, left, may_mix: true } => {
-                pages.next_despite_compaction().await?.map(|paged| Part::of_page(paged, left))
+                pages.next_despite_compaction().await?.map(|paged| KeyPage::of_page(paged, left))
             }
             Self::AtRevision { pages, left, may_mix: false } => {
-                pages.next().await?.map(|paged| Part::of_page(paged, left))
+                pages.next().await?.map(|paged| KeyPage::of_page(paged, left))
             }
         })
     }
 }
 
-impl Part {
+impl KeyPage {
     pub(crate) fn of_transaction(
         entries: Vec<KeyValue>,
         more: bool,
         committed: &Committed,
     ) -> Self {
         let (height, receipt) = (committed.height.0, committed.receipt());
-        Self::of_entries(entries, Origin { height, revision: None, more, receipt })
+        Self::of_entries(entries, ReplyOrigin { height, revision: None, more, receipt })
     }
 
     /// One key as a checkpoint proves it, with that proof or its disclosure in place of a receipt.
@@ -121,7 +121,7 @@ impl Part {
             entry.value = opening.value;
         }
         let origin =
-            Origin { height, revision: None, more: false, receipt: Some(text.into_bytes()) };
+            ReplyOrigin { height, revision: None, more: false, receipt: Some(text.into_bytes()) };
         Ok(Self::of_entries(Vec::from_iter(facts.entry), origin))
     }
 
@@ -133,7 +133,7 @@ impl Part {
         self
     }
 
-    fn of_entries(entries: Vec<KeyValue>, origin: Origin) -> Self {
+    fn of_entries(entries: Vec<KeyValue>, origin: ReplyOrigin) -> Self {
         let key =
             |entry| Key { entry, revisions: None, lease: None, protection: Protection::Plain };
         Self { count: entries.len(), keys: entries.into_iter().map(key).collect(), origin }
@@ -144,7 +144,8 @@ impl Part {
         let more = page.entries.len() > *left;
         *left -= count;
         let keys = page.entries.into_iter().take(count).map(Key::from).collect();
-        let origin = Origin { height: tip.height.0, revision: Some(revision), more, receipt: None };
+        let origin =
+            ReplyOrigin { height: tip.height.0, revision: Some(revision), more, receipt: None };
         Self { keys, count, origin }
     }
 }

@@ -42,7 +42,7 @@ pub(crate) struct Put {
 }
 
 /// A put that is final.
-struct Written {
+struct FinalPut {
     version: u64,
     height: u64,
     /// The text of its receipt, if one was asked for.
@@ -66,7 +66,7 @@ impl Put {
                 written => written,
             }
         };
-        let Written { version, height, proof } = receipt.closing(&client, written).await?;
+        let FinalPut { version, height, proof } = receipt.closing(&client, written).await?;
         common.written(height);
         receipt.write_text(proof).await?;
         if !printed {
@@ -95,17 +95,26 @@ impl Put {
     }
 
     /// Only a put with a lease is a call, so that any other works before the cluster has switched to version 2.
-    async fn write(&self, client: &Client, key: &[u8], value: Vec<u8>) -> Result<Written, Failure> {
+    async fn write(
+        &self,
+        client: &Client,
+        key: &[u8],
+        value: Vec<u8>,
+    ) -> Result<FinalPut, Failure> {
         let Some(lease) = self.lease else {
             let (version, committed) = client.put(key, &value).await?;
-            return Ok(Written { version, height: committed.height.0, proof: committed.receipt() });
+            return Ok(FinalPut {
+                version,
+                height: committed.height.0,
+                proof: committed.receipt(),
+            });
         };
         let put = call::Put { lease: PutLease::Attach(lease), ..call::Put::new(key, value) };
         let called = client.call(&put.into()).await?;
         let Response::Op(OpResult::Put(result)) = &called.response else {
             return Err(ClientError::unreadable("a result that does not match the request").into());
         };
-        Ok(Written { version: result.version, height: called.height.0, proof: called.receipt() })
+        Ok(FinalPut { version: result.version, height: called.height.0, proof: called.receipt() })
     }
 
     /// Reads the value from standard input if none was typed. A script that passes an empty variable without quotes

@@ -8,7 +8,7 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Row};
 
 use super::error::Error;
-use crate::cli::copies::source::Source;
+use crate::cli::copies::source::CopySource;
 use crate::cli::output::Failure;
 
 pub(super) const SUFFIX: &str = "_mirror";
@@ -25,9 +25,9 @@ pub(super) struct Name {
 }
 
 /// A connection that holds the lock of a table. Dropping it rolls back an open transaction.
-pub(super) struct Claim<'a> {
+pub(super) struct TableClaim<'a> {
     pub(super) database: Client,
-    source: &'a Source,
+    source: &'a CopySource,
     name: &'a Name,
     /// The quoted names of the two tables.
     pub(super) rows: String,
@@ -74,11 +74,11 @@ impl fmt::Display for Name {
     }
 }
 
-impl<'a> Claim<'a> {
+impl<'a> TableClaim<'a> {
     pub(super) async fn take(
         database: Client,
         name: &'a Name,
-        source: &'a Source,
+        source: &'a CopySource,
     ) -> Result<Self, Error> {
         let about = "SELECT current_setting('server_encoding'), quote_ident(coalesce($1::text, current_schema(), 'public'))";
         let about = database.query_one(about, &[&name.schema]).await?;

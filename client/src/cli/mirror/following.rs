@@ -14,10 +14,10 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::error::Error;
 use super::row::Row;
-use super::table::{Progress, Table};
+use super::table::{Table, TableProgress};
 use crate::cli::copies::flaw::Flaw;
-use crate::cli::copies::provenance::Written;
-use crate::cli::copies::source::Source;
+use crate::cli::copies::provenance::LastWrite;
+use crate::cli::copies::source::CopySource;
 use crate::cli::import::meter::Meter;
 use crate::cli::output::{Failure, note, warn};
 
@@ -34,10 +34,10 @@ const BATCH_BYTES: usize = 8 << 20;
 const SILENCE: Duration = Duration::from_secs(15);
 
 pub(super) struct Follower<'a> {
-    source: &'a Source,
+    source: &'a CopySource,
     table: Table<'a>,
     /// A recent state of the ledger.
-    tip: Progress,
+    tip: TableProgress,
     /// The revision of the table; `None` if the keys have to be listed.
     revision: Option<Revision>,
     watcher: Option<Watcher>,
@@ -56,7 +56,7 @@ struct Batch {
 impl<'a> Follower<'a> {
     /// Checks that the ledger still has what the table shows, unless the user wants to `reload` it.
     pub(super) async fn new(
-        source: &'a Source,
+        source: &'a CopySource,
         table: Table<'a>,
         reload: bool,
     ) -> Result<Self, Error> {
@@ -132,7 +132,7 @@ impl<'a> Follower<'a> {
                 .page
                 .entries
                 .into_iter()
-                .map(|it| (it.entry, Written::InBlock(it.mod_height)))
+                .map(|it| (it.entry, LastWrite::InBlock(it.mod_height)))
                 .collect();
             (next, _) = tokio::try_join!(async { Ok(pages.next().await?) }, self.put(entries))?;
             meter.show(count);
@@ -155,7 +155,7 @@ impl<'a> Follower<'a> {
         {
             let sealed = paged.page.entries.into_iter().filter(|it| has_envelope(&it.entry.value));
             let sealed =
-                Vec::from_iter(sealed.map(|it| (it.entry, Written::InBlock(it.mod_height))));
+                Vec::from_iter(sealed.map(|it| (it.entry, LastWrite::InBlock(it.mod_height))));
             self.table.uncount(&Vec::from_iter(sealed.iter().map(|(it, _)| &it.key[..]))).await?;
             self.put(sealed).await?;
         }
@@ -182,11 +182,11 @@ impl<'a> Follower<'a> {
                 .await?;
             let written = |entry: Entry| {
                 let revision = entry.mod_revision;
-                (entry, Written::AtRevision(revision))
+                (entry, LastWrite::AtRevision(revision))
             };
             self.put(changes.into_values().flatten().map(written).collect()).await
         };
-        let known = Progress { revision, ..self.tip };
+        let known = TableProgress { revision, ..self.tip };
         let ((tip, continues), flaws) =
             tokio::try_join!(read_tip(&self.source.client, Some(known)), write)?;
         if !continues {
@@ -210,7 +210,7 @@ impl<'a> Follower<'a> {
     }
 
     /// Returns the flaws that the rows have.
-    async fn put(&self, rows: Vec<(Entry, Written)>) -> Result<BTreeSet<Flaw>, Error> {
+    async fn put(&self, rows: Vec<(Entry, LastWrite)>) -> Result<BTreeSet<Flaw>, Error> {
         let (mut entries, written): (Vec<_>, Vec<_>) = rows.into_iter().unzip();
         let inputs = self.source.open(&mut entries, &written, jsonb::fits).await?;
         let rows =
@@ -223,7 +223,7 @@ impl<'a> Follower<'a> {
         if let Some(seals) = self.source.opened_seals().filter(|it| self.said.insert(it.clone())) {
             note(&seals);
         }
-        self.table.commit(Progress { revision, ..self.tip }, secrets).await?;
+        self.table.commit(TableProgress { revision, ..self.tip }, secrets).await?;
         self.revision = Some(revision);
         Ok(())
     }
@@ -236,13 +236,16 @@ fn has_envelope(value: &[u8]) -> bool {
 
 /// The ledger's revision with a block whose hash covers it, and whether it is proven to continue a known state. It is not if
 /// that state's block is pruned; a listing is right in any case.
-async fn read_tip(client: &Client, known: Option<Progress>) -> Result<(Progress, bool), Error> {
+async fn read_tip(
+    client: &Client,
+    known: Option<TableProgress>,
+) -> Result<(TableProgress, bool), Error> {
     let (tip, browser) = tokio::join!(client.barrier(), Browser::open(client));
     let Tip { revision, height, .. } = tip?;
     let [block, earlier] =
         browser?.block_hashes([height, known.map_or(height, |it| it.height)]).await;
     // A ledger that went back may have grown again.
-    let is_lost = |it: Progress| {
+    let is_lost = |it: TableProgress| {
         height < it.height
             || revision < it.revision
             || earlier.as_ref().is_ok_and(|hash| *hash != it.block)
@@ -250,10 +253,10 @@ async fn read_tip(client: &Client, known: Option<Progress>) -> Result<(Progress,
     if known.is_some_and(is_lost) {
         return Err(Error::went_back());
     }
-    Ok((Progress { revision, height, block: block? }, earlier.is_ok()))
+    Ok((TableProgress { revision, height, block: block? }, earlier.is_ok()))
 }
 
-async fn watch(source: &Source, after: Revision) -> Result<Watcher, Error> {
+async fn watch(source: &CopySource, after: Revision) -> Result<Watcher, Error> {
     let options = WatchOptions {
         start: Some(after.next()),
         progress_notify: true,

@@ -6,7 +6,7 @@ use conclave_config::ExitCode;
 use conclave_crypto::Digest;
 use conclave_protocol::frames::past_wire::CHANGES_MAX;
 use conclave_protocol::kv::call::KeyRange;
-use conclave_protocol::past::{Cursor, Place, Selection};
+use conclave_protocol::past::{ChangePlace, Cursor, Selection};
 use conclave_protocol::types::Sequence;
 use conclave_records::jsonb;
 use serde_json::json;
@@ -14,17 +14,17 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::error::Error;
-use super::history_table::{HistoryTable, Progress};
-use crate::cli::copies::source::{Decryption, Source};
+use super::history_table::{HistoryPosition, HistoryTable};
+use crate::cli::copies::source::{CopySource, Decryption};
 use crate::cli::import::meter::Meter;
 use crate::cli::output::{Failure, note, warn};
-use crate::cli::past::{Line, Opener, check_complete, full_block_warning};
+use crate::cli::past::{ChangeLine, Opener, check_complete, full_block_warning};
 
 /// The time between two looks at the ledger.
 const PACE: Duration = Duration::from_millis(500);
 
 pub(super) struct Historian<'a> {
-    source: &'a Source,
+    source: &'a CopySource,
     table: HistoryTable<'a>,
     /// The warnings and notes that it has printed.
     said: BTreeSet<String>,
@@ -35,7 +35,7 @@ pub(super) struct Historian<'a> {
 impl<'a> Historian<'a> {
     /// Makes the table if it is absent, and empties it if the user wants to `reload` it. It begins after the moment `since`.
     pub(super) async fn new(
-        source: &'a Source,
+        source: &'a CopySource,
         mut table: HistoryTable<'a>,
         since: Option<Moment>,
         reload: bool,
@@ -72,7 +72,7 @@ impl<'a> Historian<'a> {
                 // A table must not be made or emptied for blocks that nobody has.
                 let probe = Selection::Period {
                     keys: KeyRange::key([]),
-                    from: Place::start_of(first),
+                    from: ChangePlace::start_of(first),
                     through: first.min(tip),
                 };
                 browser.past(&probe, 1).await.map_err(|it| {
@@ -83,9 +83,9 @@ impl<'a> Historian<'a> {
                 table.begin().await?;
                 table.clear().await?;
                 table
-                    .commit(Progress {
+                    .commit(HistoryPosition {
                         first,
-                        next: Place::start_of(first),
+                        next: ChangePlace::start_of(first),
                         known,
                         since: words,
                         decryption,
@@ -125,12 +125,12 @@ impl<'a> Historian<'a> {
         }
     }
 
-    fn progress(&self) -> Progress {
+    fn progress(&self) -> HistoryPosition {
         self.table.stored.clone().expect("the table was made")
     }
 
     async fn advance(&mut self, browser: &mut Browser, tip: Sequence) -> Result<(), Error> {
-        let Progress { known: (height, hash), next, .. } = self.progress();
+        let HistoryPosition { known: (height, hash), next, .. } = self.progress();
         let [tip_hash, earlier] = browser.block_hashes([tip, height]).await;
         // If that block is pruned, the error of the next page says more.
         if earlier.as_ref().is_ok_and(|it| *it != hash) {
@@ -150,7 +150,7 @@ impl<'a> Historian<'a> {
         let secrets = self.source.secrets().await?.map(|it| it.to_string());
         if stored.decryption != decryption {
             let written = self.selection(
-                Place::start_of(stored.first),
+                ChangePlace::start_of(stored.first),
                 stored.next.position.height.min(stored.known.0),
             );
             self.copy(browser, written, None).await.map_err(|it| {
@@ -162,7 +162,8 @@ impl<'a> Historian<'a> {
             return Ok(());
         } else if let Some((first, last)) = self.table.sealed_blocks().await? {
             // They are read from the ledger, since whoever can write the table could plant an envelope there.
-            match self.copy(browser, self.selection(Place::start_of(first), last), None).await {
+            match self.copy(browser, self.selection(ChangePlace::start_of(first), last), None).await
+            {
                 Err(Error::Fatal(Failure { code: ExitCode::Error, message, .. })) => {
                     warn(&format!("the sealed rows stay as they are: {message}"))
                 }
@@ -170,7 +171,7 @@ impl<'a> Historian<'a> {
             }
         }
         self.table.begin().await?;
-        self.table.commit(Progress { decryption, secrets, ..stored }).await
+        self.table.commit(HistoryPosition { decryption, secrets, ..stored }).await
     }
 
     /// Writes the changes of a period. If that ends with a new `tip` they are appended, and otherwise only written again.
@@ -189,7 +190,7 @@ impl<'a> Historian<'a> {
                     (progress.known, progress.next) = (known, *next)
                 }
                 (Some(known), _) => {
-                    (progress.known, progress.next) = (known, Place::start_of(known.0.next()))
+                    (progress.known, progress.next) = (known, ChangePlace::start_of(known.0.next()))
                 }
                 (None, _) => page.changes.retain(|change| change.place < progress.next),
             }
@@ -199,7 +200,7 @@ impl<'a> Historian<'a> {
                 check_complete(&full_blocks, self.allows_incomplete).map_err(Error::Fatal)?;
             }
             let lines =
-                Line::of(page.changes, true, Opener::Copy(self.source, jsonb::fits)).await?;
+                ChangeLine::of(page.changes, true, Opener::Copy(self.source, jsonb::fits)).await?;
             self.table.begin().await?;
             self.table.put(&lines, &full_blocks).await?;
             self.table.commit(progress).await?;
@@ -219,7 +220,7 @@ impl<'a> Historian<'a> {
         Ok(())
     }
 
-    fn selection(&self, from: Place, through: Sequence) -> Selection {
+    fn selection(&self, from: ChangePlace, through: Sequence) -> Selection {
         Selection::Period { keys: KeyRange::prefix(&self.source.prefix[..]), from, through }
     }
 }

@@ -1,16 +1,16 @@
 //! The tables of `mirror --history`: NAME_history has the changes, and NAME_history_mirror says how far they go.
 
 use conclave_crypto::Digest;
-use conclave_protocol::past::Place;
+use conclave_protocol::past::ChangePlace;
 use conclave_protocol::types::{RequestPosition, Sequence};
 use tokio_postgres::types::ToSql;
 
-use super::claim::{Claim, SUFFIX};
+use super::claim::{SUFFIX, TableClaim};
 use super::error::Error;
 use super::row::{Row, as_text};
 use crate::cli::copies::flaw::Flaw;
-use crate::cli::copies::source::Source;
-use crate::cli::past::Line;
+use crate::cli::copies::source::CopySource;
+use crate::cli::past::ChangeLine;
 
 const LINK: &str = "conclave_history";
 
@@ -19,10 +19,10 @@ const TIME_MAX: u64 = 253_402_300_800_000;
 
 /// The mirror's position, as its last transaction has committed it.
 #[derive(Clone, Debug)]
-pub(super) struct Progress {
+pub(super) struct HistoryPosition {
     /// The table has all changes from this block on, and before the place `next`.
     pub(super) first: Sequence,
-    pub(super) next: Place,
+    pub(super) next: ChangePlace,
     /// A block at or after all changes, with its hash, by which the mirror recognises the ledger.
     pub(super) known: (Sequence, Digest),
     /// The options with which the rows were made.
@@ -33,15 +33,15 @@ pub(super) struct Progress {
 }
 
 pub(super) struct HistoryTable<'a> {
-    claim: Claim<'a>,
-    source: &'a Source,
+    claim: TableClaim<'a>,
+    source: &'a CopySource,
     /// `None` before the table exists.
-    pub(super) stored: Option<Progress>,
+    pub(super) stored: Option<HistoryPosition>,
 }
 
 impl<'a> HistoryTable<'a> {
     /// Checks that the table is absent or a history of this source.
-    pub(super) async fn open(claim: Claim<'a>, source: &'a Source) -> Result<Self, Error> {
+    pub(super) async fn open(claim: TableClaim<'a>, source: &'a CopySource) -> Result<Self, Error> {
         let Some(row) = claim.read_state(LINK).await? else {
             return Ok(Self { claim, source, stored: None });
         };
@@ -51,9 +51,9 @@ impl<'a> HistoryTable<'a> {
             index: number("next_index")? as u32,
         };
         let hash = row.try_get::<_, &str>("block")?.parse().map_err(|_| claim.foreign(SUFFIX))?;
-        let stored = Some(Progress {
+        let stored = Some(HistoryPosition {
             first: Sequence(number("first_height")?),
-            next: Place::new(position, number("next_step")? as u32),
+            next: ChangePlace::new(position, number("next_step")? as u32),
             known: (Sequence(number("height")?), hash),
             since: row.try_get("since")?,
             decryption: row.try_get("options")?,
@@ -64,7 +64,7 @@ impl<'a> HistoryTable<'a> {
 
     /// Begins a transaction. The first one makes the tables.
     pub(super) async fn begin(&self) -> Result<(), Error> {
-        let Claim { database, rows, state, .. } = &self.claim;
+        let TableClaim { database, rows, state, .. } = &self.claim;
         database.batch_execute("BEGIN").await?;
         if self.stored.is_some() {
             return Ok(());
@@ -85,7 +85,7 @@ impl<'a> HistoryTable<'a> {
     }
 
     pub(super) async fn clear(&self) -> Result<(), Error> {
-        let Claim { database, rows, state, .. } = &self.claim;
+        let TableClaim { database, rows, state, .. } = &self.claim;
         Ok(database
             .batch_execute(&format!(
                 "DELETE FROM {rows}; UPDATE {state} SET (incomplete, full_blocks) = (0, '{{}}')"
@@ -94,8 +94,12 @@ impl<'a> HistoryTable<'a> {
     }
 
     /// Writes changes, or writes their values again, and notes these full blocks.
-    pub(super) async fn put(&self, lines: &[Line], full_blocks: &[Sequence]) -> Result<(), Error> {
-        let Claim { database, rows, state, .. } = &self.claim;
+    pub(super) async fn put(
+        &self,
+        lines: &[ChangeLine],
+        full_blocks: &[Sequence],
+    ) -> Result<(), Error> {
+        let TableClaim { database, rows, state, .. } = &self.claim;
         // All parts of one statement see the table as it was before.
         let upsert = format!(
             "WITH given AS (SELECT * FROM unnest($1::bigint[], $2::bigint[], $3::bigint[], $4::bigint[], $5::text[], $6::text[], $7::text[],
@@ -116,10 +120,10 @@ impl<'a> HistoryTable<'a> {
         let values = Vec::from_iter(
             lines.iter().map(|it| (!it.is_delete()).then(|| Row::new(&it.entry, &it.inputs))),
         );
-        let numbers = |of: fn(&Line) -> Option<u64>| {
+        let numbers = |of: fn(&ChangeLine) -> Option<u64>| {
             Vec::from_iter(lines.iter().map(|it| of(it).map(u64::cast_signed)))
         };
-        let texts = |of: fn(&Line) -> Option<String>| {
+        let texts = |of: fn(&ChangeLine) -> Option<String>| {
             Vec::from_iter(lines.iter().map(|it| of(it).map(|it| it.replace('\0', "\u{fffd}"))))
         };
         let columns: [&(dyn ToSql + Sync); _] = [
@@ -130,7 +134,7 @@ impl<'a> HistoryTable<'a> {
             &texts(|it| it.organization().map(str::to_owned)),
             &texts(|it| Some(it.origin.as_ref()?.signer.to_string())),
             &texts(|it| it.application().map(str::to_owned)),
-            &Vec::from_iter(lines.iter().map(Line::kind)),
+            &Vec::from_iter(lines.iter().map(ChangeLine::kind)),
             &Vec::from_iter(lines.iter().map(|it| as_text(&it.entry.key))),
             &Vec::from_iter(
                 lines.iter().map(|it| Some(&it.entry.key).filter(|it| as_text(it).is_none())),
@@ -149,14 +153,14 @@ impl<'a> HistoryTable<'a> {
     }
 
     /// Commits only if the tables are as this mirror left them. The lock does not keep a user from restoring a dump.
-    pub(super) async fn commit(&mut self, progress: Progress) -> Result<(), Error> {
-        let Claim { database, rows, state, .. } = &self.claim;
+    pub(super) async fn commit(&mut self, progress: HistoryPosition) -> Result<(), Error> {
+        let TableClaim { database, rows, state, .. } = &self.claim;
         let update = format!(
             "UPDATE {state} SET (first_height, next_height, next_index, next_step, height, block, since, options, secrets, updated) =
                 ($1, ($2::bigint[])[1], ($2::bigint[])[2], ($2::bigint[])[3], $3, $4, $5, $6, $7, now())
             WHERE {LINK} = to_regclass($8) AND ARRAY[next_height, next_index, next_step] = coalesce($9::bigint[], '{{NULL,NULL,NULL}}')"
         );
-        let place = |Place { position, step, .. }| {
+        let place = |ChangePlace { position, step, .. }| {
             vec![position.height.0.cast_signed(), position.index.into(), step.into()]
         };
         let values: [&(dyn ToSql + Sync); _] = [

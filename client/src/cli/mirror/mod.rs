@@ -22,10 +22,10 @@ use std::time::Duration;
 
 use crate::cli::common::observer::connect_or_observe;
 use crate::cli::common::{Common, closing};
-use crate::cli::copies::source::{Decryption, Source};
+use crate::cli::copies::source::{CopySource, Decryption};
 use crate::cli::output::{Failure, note, warn};
 use crate::cli::past::{When, Zone};
-use claim::{Claim, Name};
+use claim::{Name, TableClaim};
 use error::Error;
 use following::Follower;
 use history::Historian;
@@ -102,7 +102,7 @@ impl Mirror {
             .map_err(Failure::invalid)?;
         let no_follow = self.no_follow;
         let mirror = async {
-            let source = Source::new(
+            let source = CopySource::new(
                 &connect_or_observe(common, self.observer).await?,
                 self.prefix.as_encoded_bytes().to_vec(),
                 self.decryption.clone(),
@@ -116,7 +116,7 @@ impl Mirror {
 
     async fn persist(
         mut self,
-        source: &Source,
+        source: &CopySource,
         settings: &Settings,
         name: &Name,
     ) -> Result<(), Failure> {
@@ -141,12 +141,12 @@ impl Mirror {
 
     async fn attempt(
         &mut self,
-        source: &Source,
+        source: &CopySource,
         settings: &Settings,
         name: &Name,
         attempts: &mut Attempts,
     ) -> Result<(), Error> {
-        let claim = Claim::take(connection::open(settings).await?, name, source).await?;
+        let claim = TableClaim::take(connection::open(settings).await?, name, source).await?;
         if self.history {
             let since = self.since.map(|it| it.start(&self.zone.clone().unwrap_or_default()));
             let since = since.transpose().map_err(|it| Error::Fatal(Failure::invalid(it)))?;

@@ -8,18 +8,18 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicI64, Ordering};
 use tokio_postgres::types::ToSql;
 
-use super::claim::{Claim, SUFFIX};
+use super::claim::{SUFFIX, TableClaim};
 use super::error::Error;
 use super::row::{Row, as_text};
 use crate::cli::copies::flaw::Flaw;
-use crate::cli::copies::source::{Decryption, Source};
+use crate::cli::copies::source::{CopySource, Decryption};
 
 /// The condition that a row's key is in the first parameter.
 const HAS_KEY: &str = "key_sha256 = ANY (ARRAY(SELECT sha256(k) FROM unnest($1::bytea[]) k))";
 
 /// The revision that a table shows, and a block at or after it by which the mirror recognises the ledger.
 #[derive(Clone, Copy)]
-pub(super) struct Progress {
+pub(super) struct TableProgress {
     pub(super) revision: Revision,
     pub(super) height: Sequence,
     pub(super) block: Digest,
@@ -27,8 +27,8 @@ pub(super) struct Progress {
 
 /// The mirror's position, as its last transaction has committed it.
 #[derive(Clone)]
-struct Stored {
-    progress: Progress,
+struct StoredPosition {
+    progress: TableProgress,
     /// Whether the rows were made as this mirror would make them: with its options, and not by an earlier release.
     is_alike: bool,
     /// The digest of the secrets with which all rows were decrypted.
@@ -38,23 +38,23 @@ struct Stored {
 
 /// The table of a prefix's present rows.
 pub(super) struct Table<'a> {
-    claim: Claim<'a>,
-    source: &'a Source,
+    claim: TableClaim<'a>,
+    source: &'a CopySource,
     /// `None` before the table exists.
-    stored: Option<Stored>,
+    stored: Option<StoredPosition>,
     /// The number of incomplete rows, as the open transaction sees them.
     incomplete: AtomicI64,
 }
 
 impl<'a> Table<'a> {
     /// Checks that the table is absent or a copy of this source.
-    pub(super) async fn open(claim: Claim<'a>, source: &'a Source) -> Result<Self, Error> {
+    pub(super) async fn open(claim: TableClaim<'a>, source: &'a CopySource) -> Result<Self, Error> {
         let mut table = Self { claim, source, stored: None, incomplete: AtomicI64::new(0) };
         table.stored = table.read_state().await?;
         Ok(table)
     }
 
-    pub(super) fn progress(&self) -> Option<Progress> {
+    pub(super) fn progress(&self) -> Option<TableProgress> {
         self.stored.as_ref().map(|it| it.progress)
     }
 
@@ -91,7 +91,7 @@ impl<'a> Table<'a> {
 
     /// Begins a transaction. The first one makes the tables, so that nobody sees them before they show a revision.
     pub(super) async fn begin(&self) -> Result<(), Error> {
-        let Claim { database, rows, state, .. } = &self.claim;
+        let TableClaim { database, rows, state, .. } = &self.claim;
         database.batch_execute("BEGIN").await?;
         if let Some(stored) = &self.stored {
             self.incomplete.store(stored.incomplete, Ordering::Relaxed);
@@ -113,7 +113,7 @@ impl<'a> Table<'a> {
 
     /// Adds the columns that the tables of release 0.7 lack.
     async fn add_columns(&self) -> Result<(), Error> {
-        let Claim { database, rows, state, .. } = &self.claim;
+        let TableClaim { database, rows, state, .. } = &self.claim;
         let columns = format!(
             "ALTER TABLE {rows} ADD IF NOT EXISTS incomplete text;
             ALTER TABLE {state} ADD IF NOT EXISTS incomplete bigint, ADD IF NOT EXISTS secrets text, ADD IF NOT EXISTS options text"
@@ -179,7 +179,7 @@ impl<'a> Table<'a> {
     /// Commits only if the tables are as this mirror left them. The lock does not keep a user from restoring a dump.
     pub(super) async fn commit(
         &mut self,
-        progress: Progress,
+        progress: TableProgress,
         secrets: Option<String>,
     ) -> Result<(), Error> {
         let update = format!(
@@ -203,7 +203,7 @@ impl<'a> Table<'a> {
             return Err(self.claim.contended());
         }
         self.claim.database.batch_execute("COMMIT").await?;
-        self.stored = Some(Stored { progress, is_alike: true, secrets, incomplete });
+        self.stored = Some(StoredPosition { progress, is_alike: true, secrets, incomplete });
         Ok(())
     }
 
@@ -216,12 +216,12 @@ impl<'a> Table<'a> {
         digest(domain, &[options.as_bytes()]).to_string()
     }
 
-    async fn read_state(&self) -> Result<Option<Stored>, Error> {
+    async fn read_state(&self) -> Result<Option<StoredPosition>, Error> {
         let Some(stored) = self.claim.read_state("conclave_table").await? else { return Ok(None) };
         let number = |column| stored.try_get(column).map(i64::cast_unsigned);
         let block =
             stored.try_get::<_, &str>("block")?.parse().map_err(|_| self.claim.foreign(SUFFIX))?;
-        let progress = Progress {
+        let progress = TableProgress {
             revision: Revision(number("revision")?),
             height: Sequence(number("height")?),
             block,
@@ -232,7 +232,7 @@ impl<'a> Table<'a> {
         let text = |column| stored.try_get::<_, String>(column).ok();
         let is_alike = text("options") == Some(self.options(progress.revision))
             && stored.try_get::<_, bool>("decrypted")? == self.source.decryption.decrypt;
-        Ok(Some(Stored {
+        Ok(Some(StoredPosition {
             progress,
             is_alike,
             secrets: text("secrets"),

@@ -6,16 +6,16 @@ use conclave_protocol::past::Selection;
 use conclave_records::sheet::HISTORY;
 use serde_json::{Value, json};
 
-use super::line::{Line, Opener};
+use super::line::{ChangeLine, Opener};
 use super::reader::{Pages, Reader};
 use crate::cli::copies::destination::Destination;
-use crate::cli::copies::source::Source;
+use crate::cli::copies::source::CopySource;
 use crate::cli::copies::spool::{Spool, SpoolOptions};
 use crate::cli::import::meter::Meter;
 use crate::cli::output::{Failure, warn};
 
 /// The lines of a selection, up to a limit.
-pub(crate) struct Lines<'a> {
+pub(crate) struct SelectionLines<'a> {
     pages: Pages,
     opener: Opener<'a>,
     is_period: bool,
@@ -26,7 +26,7 @@ pub(crate) struct Lines<'a> {
     pub(crate) more: bool,
 }
 
-impl<'a> Lines<'a> {
+impl<'a> SelectionLines<'a> {
     pub(crate) fn new(
         reader: &Reader,
         selection: &Selection,
@@ -45,7 +45,10 @@ impl<'a> Lines<'a> {
     }
 
     /// The next lines; `None` after the last ones. Nothing may be shown before that.
-    pub(crate) async fn next(&mut self, reader: &mut Reader) -> Result<Option<Vec<Line>>, Failure> {
+    pub(crate) async fn next(
+        &mut self,
+        reader: &mut Reader,
+    ) -> Result<Option<Vec<ChangeLine>>, Failure> {
         // The rows of a snapshot are proven only by its end.
         let is_done = self.more && (self.is_period || !reader.is_of_archive());
         let room = self.limit - self.count;
@@ -60,7 +63,7 @@ impl<'a> Lines<'a> {
         page.changes.truncate(usize::try_from(room).unwrap_or(usize::MAX));
         self.count += page.changes.len() as u64;
         self.meter.show(self.count);
-        Ok(Some(Line::of(page.changes, self.is_period, self.opener).await?))
+        Ok(Some(ChangeLine::of(page.changes, self.is_period, self.opener).await?))
     }
 }
 
@@ -68,13 +71,13 @@ impl<'a> Lines<'a> {
 pub(crate) async fn spooled(
     reader: &mut Reader,
     (selection, limit): (&Selection, Option<u32>),
-    source: Option<&Source>,
+    source: Option<&CopySource>,
     options: &SpoolOptions,
 ) -> Result<(Spool, bool), Failure> {
     let is_row = matches!(selection, Selection::Rows { .. });
     let skipped = if is_row { 2 } else { 0 };
     let mut spool = Spool::new(options, &HISTORY[skipped..])?;
-    let mut lines = Lines::new(
+    let mut lines = SelectionLines::new(
         reader,
         selection,
         limit,
@@ -110,7 +113,7 @@ pub(crate) async fn copy(
     reader: &mut Reader,
     selection: &Selection,
     limit: Option<u32>,
-    source: Option<&Source>,
+    source: Option<&CopySource>,
     destination: &Destination,
 ) -> Result<Value, Failure> {
     let (spool, more) = spooled(reader, (selection, limit), source, &destination.options).await?;

@@ -7,14 +7,14 @@ use conclave_crypto::Digest;
 use conclave_crypto::envelope::Envelope;
 use conclave_protocol::applications::{EventHead, EventId, EventRecord};
 use conclave_protocol::kv::call::{Entry, PutLease};
-use conclave_protocol::past::{Cause, Change, Origin, Place};
+use conclave_protocol::past::{Change, ChangeCause, ChangeOrigin, ChangePlace};
 use conclave_protocol::wire;
 use serde_json::{Map, Value, json};
 
 use super::Zone;
 use crate::cli::common::sealed_values;
-use crate::cli::copies::provenance::Written;
-use crate::cli::copies::source::{Inputs, Source};
+use crate::cli::copies::provenance::LastWrite;
+use crate::cli::copies::source::{CopySource, Inputs};
 use crate::cli::copies::spool::Copied;
 
 /// The characters that a table shows of a value, and of a key or a name.
@@ -25,12 +25,12 @@ const NAME_SHOWN_MAX: usize = 200;
 const DIGITS_SHOWN: usize = 12;
 
 /// A change with its value as far as that was decoded and decrypted.
-pub(crate) struct Line {
+pub(crate) struct ChangeLine {
     /// The key, the value, the version, which is 0 for a delete, and the lease that its put has named.
     pub(crate) entry: Entry,
-    pub(crate) place: Place,
+    pub(crate) place: ChangePlace,
     /// `None` for a row of a snapshot.
-    pub(crate) origin: Option<Origin>,
+    pub(crate) origin: Option<ChangeOrigin>,
     /// The id and the kind of an event, whose data is the value.
     pub(crate) event: Option<(EventId, String)>,
     pub(crate) inputs: Inputs,
@@ -44,10 +44,10 @@ pub(crate) enum Opener<'a> {
     /// The sealed values that this client can read.
     Values(&'a Client),
     /// Those that a copy's options name. The function tells whether the copy can hold a plaintext.
-    Copy(&'a Source, fn(&str) -> bool),
+    Copy(&'a CopySource, fn(&str) -> bool),
 }
 
-impl Line {
+impl ChangeLine {
     /// The lines of a page. Only a history `decodes_events`, since the rows of a state have to be exact.
     pub(crate) async fn of(
         changes: Vec<Change>,
@@ -97,11 +97,11 @@ impl Line {
         Self { entry, place, origin, event, inputs: Inputs::default() }
     }
 
-    fn written(&self) -> Written {
+    fn written(&self) -> LastWrite {
         match self.origin.as_ref().map(|it| &it.cause) {
-            Some(Cause::Call(_) | Cause::Deployment(_)) => Written::ByApplication,
-            Some(_) => Written::ByClient,
-            None => Written::InBlock(self.place.position.height),
+            Some(ChangeCause::Call(_) | ChangeCause::Deployment(_)) => LastWrite::ByApplication,
+            Some(_) => LastWrite::ByClient,
+            None => LastWrite::InBlock(self.place.position.height),
         }
     }
 
@@ -124,7 +124,7 @@ impl Line {
     }
 
     pub(crate) fn application(&self) -> Option<&str> {
-        if let Cause::Call(application) = &self.origin.as_ref()?.cause {
+        if let ChangeCause::Call(application) = &self.origin.as_ref()?.cause {
             Some(application)
         } else {
             None
@@ -132,7 +132,8 @@ impl Line {
     }
 
     pub(crate) fn proposal(&self) -> Option<Digest> {
-        let (Cause::Deployment(proposal) | Cause::Recovery(proposal)) = self.origin.as_ref()?.cause
+        let (ChangeCause::Deployment(proposal) | ChangeCause::Recovery(proposal)) =
+            self.origin.as_ref()?.cause
         else {
             return None;
         };
@@ -142,8 +143,8 @@ impl Line {
     /// `put`, `delete`, `expiry` or `recovery`.
     pub(crate) fn kind(&self) -> &'static str {
         match self.origin.as_ref().map(|it| &it.cause) {
-            Some(Cause::Expiry) => "expiry",
-            Some(Cause::Recovery(_)) => "recovery",
+            Some(ChangeCause::Expiry) => "expiry",
+            Some(ChangeCause::Recovery(_)) => "recovery",
             _ if self.is_delete() => "delete",
             _ => "put",
         }

@@ -6,8 +6,8 @@ mod reader;
 mod spooled_text;
 
 pub(crate) use conclave_config::program::when::{When, Zone};
-pub(crate) use copying::{Lines, copy, spooled};
-pub(crate) use line::{Line, Opener};
+pub(crate) use copying::{SelectionLines, copy, spooled};
+pub(crate) use line::{ChangeLine, Opener};
 pub(crate) use reader::{Reader, check_complete, full_block_warning};
 pub(crate) use spooled_text::SpooledText;
 
@@ -16,7 +16,7 @@ use clap::Args;
 use super::common::archive_option::ArchiveOption;
 use super::common::observer::connect_or_observe;
 use super::common::{Common, closing};
-use super::copies::source::{Decryption, Source};
+use super::copies::source::{CopySource, Decryption};
 use super::output::{Failure, note, warn};
 
 /// The options that all readings of the past have.
@@ -54,13 +54,13 @@ impl PastOptions {
         common: &Common,
         observer: Option<u16>,
         decryption: &Decryption,
-        work: impl AsyncFnOnce(&mut Reader, Option<&Source>) -> Result<T, Failure>,
+        work: impl AsyncFnOnce(&mut Reader, Option<&CopySource>) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
         let (archive, zone) = (self.archive.source(common)?, self.zone.clone().unwrap_or_default());
         let asks_replicas = archive.is_none() || decryption.decrypt;
         let client =
             if asks_replicas { Some(connect_or_observe(common, observer).await?) } else { None };
-        let source = client.as_ref().map(|it| Source::new(it, Vec::new(), decryption.clone()));
+        let source = client.as_ref().map(|it| CopySource::new(it, Vec::new(), decryption.clone()));
         let run = async {
             if let Some(source) = &source {
                 source.check_keys().await?;

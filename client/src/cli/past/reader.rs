@@ -6,7 +6,7 @@ use conclave_client_lib::browse::{Browser, Located, Mark, Moment};
 use conclave_config::ExitCode;
 use conclave_protocol::frames::past_wire::CHANGES_MAX;
 use conclave_protocol::kv::call::{KeyRange, PutLease};
-use conclave_protocol::past::{Change, Page, Place, Selection};
+use conclave_protocol::past::{Change, ChangePlace, Page, Selection};
 use conclave_protocol::types::{Sequence, Timestamp};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -34,10 +34,10 @@ pub(crate) struct Reader {
 
 enum Backend {
     Cluster(Box<Browser>),
-    Archive(Arc<Opened>),
+    Archive(Arc<SharedArchive>),
 }
 
-struct Opened {
+struct SharedArchive {
     source: ArchiveSource,
     archive: Mutex<Archive>,
 }
@@ -58,7 +58,7 @@ impl Reader {
 
     pub(crate) async fn of_archive(source: ArchiveSource, zone: Zone) -> Result<Self, Failure> {
         let opened =
-            run_blocking(move || Ok(Opened { archive: Mutex::new(source.open()?), source }));
+            run_blocking(move || Ok(SharedArchive { archive: Mutex::new(source.open()?), source }));
         Ok(Self::new(Backend::Archive(Arc::new(opened.await?)), zone))
     }
 
@@ -119,7 +119,7 @@ impl Reader {
         match since {
             Some(since) if before > through => Err(reversed(since)),
             Some(_) | None => {
-                Ok(Selection::Period { keys, from: Place::start_of(before.next()), through })
+                Ok(Selection::Period { keys, from: ChangePlace::start_of(before.next()), through })
             }
         }
     }
@@ -265,7 +265,7 @@ async fn kept_lease(browser: &mut Browser, row: &Change) -> Result<PutLease, Fai
         let height = place.position.height;
         let block = Selection::Period {
             keys: keys.clone(),
-            from: Place::start_of(height),
+            from: ChangePlace::start_of(height),
             through: height,
         };
         let earlier = Selection::Rows { keys: keys.clone(), at: height.minus(1) };
@@ -281,7 +281,7 @@ async fn kept_lease(browser: &mut Browser, row: &Change) -> Result<PutLease, Fai
 async fn last_before(
     browser: &mut Browser,
     selection: Selection,
-    place: Place,
+    place: ChangePlace,
 ) -> Result<Option<Change>, Failure> {
     let (mut rest, mut last) = (Some(selection), None);
     while let Some(selection) = rest {
@@ -312,7 +312,7 @@ fn observed_tip_warning(height: Sequence) -> String {
     )
 }
 
-impl Opened {
+impl SharedArchive {
     /// This blocks.
     fn with<T>(
         &self,

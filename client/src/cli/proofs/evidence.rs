@@ -10,7 +10,7 @@ use conclave_client_lib::text::shown;
 use conclave_config::home::node_config::{FILE_NAME, NodeConfig};
 use conclave_config::{Attribution, ExitCode, genesis};
 use conclave_protocol::epoch_chain::EpochChain;
-use conclave_protocol::evidence::{Accusation, EVIDENCE_BYTES_MAX, EvidenceFile, Proven};
+use conclave_protocol::evidence::{Accusation, EVIDENCE_BYTES_MAX, EvidenceFile, ProvenEvidence};
 use conclave_protocol::membership::Genesis;
 use conclave_protocol::protocols::EngineKind;
 use serde_json::{Value, json};
@@ -101,7 +101,7 @@ impl Get {
         &self,
         client: &Client,
         common: &Common,
-    ) -> Result<(EvidenceFile, Proven), BrowseError> {
+    ) -> Result<(EvidenceFile, ProvenEvidence), BrowseError> {
         let mut browser = Browser::open(client).await?;
         let rows = client.status_from_afar(common.timeout().unwrap_or(STATUS_TIMEOUT)).await?;
         let mut held: BTreeMap<&Accusation, BTreeSet<usize>> = BTreeMap::new();
@@ -148,7 +148,7 @@ impl Verify {
 }
 
 /// Reads an evidence file and checks all of it.
-pub fn check(path: &Path, genesis: &Genesis) -> Result<Proven, Failure> {
+pub fn check(path: &Path, genesis: &Genesis) -> Result<ProvenEvidence, Failure> {
     let failed = |error| Failure::file("read", path, &error);
     let mut bytes = Vec::new();
     let file = File::open(path).map_err(failed)?;
@@ -159,7 +159,7 @@ pub fn check(path: &Path, genesis: &Genesis) -> Result<Proven, Failure> {
     })
 }
 
-fn as_json(genesis: &Genesis, Proven { culprit, accusation }: &Proven) -> Value {
+fn as_json(genesis: &Genesis, ProvenEvidence { culprit, accusation }: &ProvenEvidence) -> Value {
     let Accusation { epoch, kind, subject, .. } = accusation;
     let protocol = EngineKind::of(genesis);
     let mut json = Attribution::of(culprit, genesis).to_json();
@@ -173,7 +173,7 @@ fn as_json(genesis: &Genesis, Proven { culprit, accusation }: &Proven) -> Value 
     json
 }
 
-fn table(genesis: &Genesis, Proven { culprit, accusation }: &Proven) -> Table {
+fn table(genesis: &Genesis, ProvenEvidence { culprit, accusation }: &ProvenEvidence) -> Table {
     let (signer, verdict) = (Attribution::of(culprit, genesis), accusation.verdict());
     let name = printable(signer.organization());
     let (organization, verdict) = if signer.is_in_genesis() {
@@ -321,7 +321,7 @@ fn list_files(
             for (path, proven) in &checked {
                 let file = printable(&path.display().to_string());
                 table.row(match proven {
-                    Ok(Proven { culprit, accusation }) => [
+                    Ok(ProvenEvidence { culprit, accusation }) => [
                         printable(&Attribution::of(culprit, &genesis).name()),
                         culprit.id.to_string(),
                         protocol.statement(accusation),

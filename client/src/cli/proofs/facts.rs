@@ -84,7 +84,7 @@ pub(crate) fn as_text(verified: &Verified<'_>) -> String {
 
 /// As [`as_text`], with a document that they identify.
 pub(super) fn text_with(verified: &Verified<'_>, document: Option<&Document>) -> String {
-    let mut rows = Rows::of(verified, document.is_some());
+    let mut rows = FactRows::of(verified, document.is_some());
     rows.add("verdict", verified.verdict().to_string());
     for mention in document.iter().flat_map(|it| &it.mentions) {
         rows.add("your document", mention.clone());
@@ -108,19 +108,19 @@ pub(super) fn text_with(verified: &Verified<'_>, document: Option<&Document>) ->
 
 /// What a disclosure reveals, and the request with its result.
 pub(super) fn contents(verified: &Verified<'_>) -> String {
-    let mut rows = Rows::of(verified, false);
+    let mut rows = FactRows::of(verified, false);
     rows.disclosed(verified);
     let lines = rows.rows.iter().map(|[name, text]| format!("{name}: {text}\n"));
     String::from_iter(lines) + &rows.account(verified)
 }
 
 /// Facts by their names.
-struct Rows {
+struct FactRows {
     rows: Vec<[String; 2]>,
     shown_max: usize,
 }
 
-impl Rows {
+impl FactRows {
     /// A disclosure has its value twice, and is often about a file, as a document is. Anything else is shown whole.
     fn of(verified: &Verified<'_>, has_document: bool) -> Self {
         let is_disclosure =

@@ -10,9 +10,11 @@ use std::path::PathBuf;
 
 use crate::cli::common::Common;
 use crate::cli::copies::destination::Destination;
-use crate::cli::copies::source::{Decryption, Source};
+use crate::cli::copies::source::{CopySource, Decryption};
 use crate::cli::output::{Failure, Format, json_line, note, print_json, warn};
-use crate::cli::past::{Line, Lines, Opener, PastOptions, Reader, SpooledText, When, copy};
+use crate::cli::past::{
+    ChangeLine, Opener, PastOptions, Reader, SelectionLines, SpooledText, When, copy,
+};
 
 /// The options of `history` that ask for a period.
 #[derive(Debug, Args)]
@@ -103,11 +105,11 @@ async fn print(
     reader: &mut Reader,
     selection: &Selection,
     limit: Option<u32>,
-    source: Option<&Source>,
+    source: Option<&CopySource>,
     is_json: bool,
 ) -> Result<(u64, bool), Failure> {
-    let mut text = SpooledText::new(if is_json { &[] } else { &Line::TITLES })?;
-    let mut lines = Lines::new(
+    let mut text = SpooledText::new(if is_json { &[] } else { &ChangeLine::TITLES })?;
+    let mut lines = SelectionLines::new(
         reader,
         selection,
         limit,
@@ -123,6 +125,6 @@ async fn print(
         }
     }
     text.print().await?;
-    source.and_then(Source::opened_seals).iter().for_each(|seals| note(seals));
+    source.and_then(CopySource::opened_seals).iter().for_each(|seals| note(seals));
     Ok((lines.count, lines.more))
 }

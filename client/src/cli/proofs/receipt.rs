@@ -14,7 +14,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use super::document::Document;
 use super::facts;
-use super::receipt_check::Check;
+use super::receipt_check::CheckReceipt;
 use super::receipt_endorse::Endorse;
 use super::receipt_get::GetReceipt;
 use super::receipt_reading::{not_proven, verify};
@@ -37,7 +37,7 @@ enum Action {
     /// Adds the attestations of all voters to a receipt, for a verifier that demands more signers
     Endorse(Endorse),
     /// Asks your own replica about a receipt; exits 0 if it confirms it, 1 if it has another block, 2 if it cannot tell
-    Check(Check),
+    Check(CheckReceipt),
 }
 
 #[derive(Debug, Args)]

@@ -20,14 +20,14 @@ use std::path::{Path, PathBuf};
 /// Arguments of `receipt check`.
 #[derive(Debug, Args)]
 #[command(after_help = "--home may be that of your replica, even a stopped one.")]
-pub(super) struct Check {
+pub(super) struct CheckReceipt {
     /// The receipt or disclosure
     receipt: PathBuf,
 }
 
-impl Check {
+impl CheckReceipt {
     pub(super) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
-        let source = Source::of(common)?;
+        let source = OwnBlockSource::of(common)?;
         require_proofs(source.genesis(), "receipts")?;
         // Exit code 1 is kept for a contradiction, which a damaged file does not show.
         let verified = verify(&self.receipt, source.genesis(), &[], &Demand::default()).map_err(
@@ -57,13 +57,13 @@ impl Check {
 }
 
 /// The way to the own replica's blocks.
-enum Source<'a> {
+enum OwnBlockSource<'a> {
     Client(Client),
     /// The files of a replica, which may have halted.
     Home(&'a Path, Box<(NodeConfig, Genesis)>),
 }
 
-impl<'a> Source<'a> {
+impl<'a> OwnBlockSource<'a> {
     fn of(common: &'a Common) -> Result<Self, Failure> {
         let Some(home) = common.node_home() else { return common.connect().map(Self::Client) };
         let config = NodeConfig::load(home)?;
@@ -106,7 +106,7 @@ impl<'a> Source<'a> {
 }
 
 /// The sentence with which an own replica confirms a request and its result.
-async fn confirm(source: &Source<'_>, verified: &Verified<'_>) -> Result<String, Failure> {
+async fn confirm(source: &OwnBlockSource<'_>, verified: &Verified<'_>) -> Result<String, Failure> {
     let cannot_tell = |why: String| Failure::new(ExitCode::Unreachable, why);
     let comparison =
         source.compare(verified).await.map_err(|failure| cannot_tell(failure.message))?;

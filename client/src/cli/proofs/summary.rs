@@ -25,12 +25,12 @@ pub(crate) struct Summary {
     compares: Vec<String>,
     /// Whether all compares held; `None` if no transaction ran.
     succeeded: Option<bool>,
-    pub(crate) results: Vec<Step>,
+    pub(crate) results: Vec<OperationSummary>,
 }
 
 /// An operation in words, and its result.
 #[derive(Serialize)]
-pub(crate) struct Step {
+pub(crate) struct OperationSummary {
     pub(crate) operation: String,
     /// It is kept as text, because a tree of values takes forty times the memory.
     result: Box<RawValue>,
@@ -72,7 +72,7 @@ impl Summary {
             Some(Answer::Done { succeeded, results }) => {
                 let ran = if succeeded { &transaction.then } else { &transaction.otherwise };
                 let step = |(operation, result)| {
-                    Step::new(describe(operation), with_request(operation, result))
+                    OperationSummary::new(describe(operation), with_request(operation, result))
                 };
                 Self {
                     compares: transaction.compares.iter().map(compare_text).collect(),
@@ -86,12 +86,17 @@ impl Summary {
     }
 
     pub(crate) fn only(operation: &str, result: impl Serialize) -> Self {
-        Self { results: vec![Step::new(operation.to_owned(), result)], ..Self::default() }
+        Self {
+            results: vec![OperationSummary::new(operation.to_owned(), result)],
+            ..Self::default()
+        }
     }
 
     fn with(mut self, writes: Vec<Write>) -> Self {
-        self.results
-            .extend(call_text::application_writes(writes).map(|(words, it)| Step::new(words, it)));
+        self.results.extend(
+            call_text::application_writes(writes)
+                .map(|(words, it)| OperationSummary::new(words, it)),
+        );
         self
     }
 
@@ -113,7 +118,11 @@ impl Summary {
                 Self {
                     compares: compares.iter().map(call_words::condition).collect(),
                     succeeded: Some(succeeded),
-                    results: op.ran(&result).into_iter().filter_map(Step::of_call).collect(),
+                    results: op
+                        .ran(&result)
+                        .into_iter()
+                        .filter_map(OperationSummary::of_call)
+                        .collect(),
                 }
             }
             (_, Some(reply)) => Self::only(&asked.join(" "), call_json::reply(&reply)),
@@ -121,7 +130,7 @@ impl Summary {
     }
 }
 
-impl Step {
+impl OperationSummary {
     fn new(operation: String, result: impl Serialize) -> Self {
         Self { operation, result: to_raw_value(&result).expect("plain fields") }
     }

@@ -40,7 +40,7 @@ pub struct Source {
 
 /// The state in which [`Source::prepare`] found a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Found {
+pub enum VolumeState {
     /// It had this replica's home.
     Home,
     /// It was empty, and now has a home without a journal.
@@ -64,12 +64,12 @@ impl Source {
     ///
     /// # Errors
     /// When the home is another cluster's or replica's, or the replica cannot return without its journal.
-    pub fn prepare(&self, home: &Path) -> Result<Found, ConfigError> {
+    pub fn prepare(&self, home: &Path) -> Result<VolumeState, ConfigError> {
         let _lock = lock(home)?;
         if home.join(node_config::FILE_NAME).exists() {
             self.require_own(home)?;
             self.pass_on_members(home)?;
-            return self.link_next_key(home).map(|()| Found::Home);
+            return self.link_next_key(home).map(|()| VolumeState::Home);
         }
         let id = self.entry()?.0.id;
         require_no_data(home)?;
@@ -89,7 +89,7 @@ impl Source {
             owner: self.owner()?,
         };
         restore(&options, self.optional(members_file::FILE_NAME).as_deref())?;
-        self.link_next_key(home).map(|()| Found::LostDisk)
+        self.link_next_key(home).map(|()| VolumeState::LostDisk)
     }
 
     /// Makes the home of a replica that never ran: a founder, or a learner that was just admitted. `create_journal` makes

@@ -4,7 +4,7 @@ use super::{BrowserCore, NoReply};
 use crate::header_chain::HeaderChain;
 use crate::header_claims::{Mark, MarkedHeader};
 use conclave_crypto::merkle::MerkleTree;
-use conclave_protocol::frames::browse_wire::{Entry, Reply, Unavailable};
+use conclave_protocol::frames::browse_wire::{BlockEntry, Reply, Unavailable};
 use conclave_protocol::membership::Member;
 use conclave_protocol::message::BlockHeader;
 use conclave_protocol::types::{RequestPosition, Sequence};
@@ -72,13 +72,13 @@ impl BrowserCore {
         &self,
         header: &BlockHeader,
         index: u32,
-        entries: &[Entry],
+        entries: &[BlockEntry],
     ) -> Result<(), NoReply> {
         let height = header.height;
         let positions = (index..u32::MAX).map(|index| RequestPosition { height, index });
         if entries.is_empty() && header.results_root != MerkleTree::new(Vec::new()).root() {
             Err(NoReply::Unavailable(Unavailable::Missing(height)))
-        } else if entries.iter().map(Entry::position).eq(positions.take(entries.len())) {
+        } else if entries.iter().map(BlockEntry::position).eq(positions.take(entries.len())) {
             entries.iter().try_for_each(|entry| self.check(entry))
         } else {
             Err(NoReply::Wrong(format!("left out a transaction of block {height}")))
@@ -86,7 +86,7 @@ impl BrowserCore {
     }
 
     /// Checks an entry against the header of its block.
-    pub fn check(&self, entry: &Entry) -> Result<(), NoReply> {
+    pub fn check(&self, entry: &BlockEntry) -> Result<(), NoReply> {
         let holds = self.headers.get(&entry.height).is_some_and(|it| entry.is_in(&it.header));
         if holds { Ok(()) } else { Err(self.blame("invented a transaction", entry.height)) }
     }

@@ -13,7 +13,7 @@ use super::{BrowserCore, NoReply};
 use crate::header_claims::Mark;
 use conclave_crypto::digest::Digest;
 use conclave_protocol::frames::browse_wire::{
-    Entry, ITEMS_MAX, PageEnd, Query, Reply, Unavailable,
+    BlockEntry, ITEMS_MAX, PageEnd, Query, Reply, Unavailable,
 };
 use conclave_protocol::key_changes::{KeyChange, changes_of};
 use conclave_protocol::kv::KeyValue;
@@ -172,7 +172,7 @@ impl<'a> LifeWalk<'a> {
     }
 
     /// The page in a reply to that query, without the creating block. The caller establishes its headers.
-    pub fn page_of(&self, reply: Reply) -> Result<(Vec<Entry>, PageEnd), NoReply> {
+    pub fn page_of(&self, reply: Reply) -> Result<(Vec<BlockEntry>, PageEnd), NoReply> {
         let Reply::Changes { mut entries, end } = reply else { return Err(NoReply::unfitting()) };
         let above = entries.iter().take_while(|entry| entry.height > self.created).count();
         let is_last = entries.is_empty() || above < entries.len();
@@ -187,7 +187,7 @@ impl<'a> LifeWalk<'a> {
     pub fn take_page(
         &mut self,
         core: &BrowserCore,
-        (entries, end): (Vec<Entry>, PageEnd),
+        (entries, end): (Vec<BlockEntry>, PageEnd),
     ) -> Result<bool, NoReply> {
         for entry in &entries {
             if self.is_done() {
@@ -289,10 +289,11 @@ impl EarlierWalk<'_> {
     pub fn is_longer(
         &self,
         core: &BrowserCore,
-        (observer, entries, end): (&Member, &[Entry], PageEnd),
-        known: &[Entry],
+        (observer, entries, end): (&Member, &[BlockEntry], PageEnd),
+        known: &[BlockEntry],
     ) -> bool {
-        let positions = std::iter::once(self.before).chain(entries.iter().map(Entry::position));
+        let positions =
+            std::iter::once(self.before).chain(entries.iter().map(BlockEntry::position));
         core.takes_word_of(observer)
             && entries.starts_with(known)
             && (entries.len() > known.len() || end == PageEnd::Complete)
@@ -305,7 +306,7 @@ impl EarlierWalk<'_> {
     pub fn take_page(
         &mut self,
         core: &BrowserCore,
-        (entries, end, mark): (Vec<Entry>, PageEnd, Mark),
+        (entries, end, mark): (Vec<BlockEntry>, PageEnd, Mark),
     ) -> Result<(), String> {
         let (unproven, mut is_cut) = ("the replicas do not agree on them", false);
         // Each page has to advance, so the walk ends.
@@ -355,7 +356,7 @@ impl EarlierWalk<'_> {
 impl ProvenChange {
     /// The changes of a key by a checked entry, the newest first.
     #[must_use]
-    pub fn in_entry(key: &[u8], entry: &Entry) -> Vec<Self> {
+    pub fn in_entry(key: &[u8], entry: &BlockEntry) -> Vec<Self> {
         Self::in_request(key, entry.position(), &entry.request, &entry.result)
     }
 

@@ -7,7 +7,7 @@ use crate::read_voters::Reach;
 use conclave_protocol::frames::browse_wire::{self, Frame, Reply};
 use conclave_protocol::frames::client_wire::{ClientFrame, NodeFrame, StatusDetails};
 use conclave_protocol::frames::epoch_wire::{self, Announcement};
-use conclave_protocol::frames::feed_wire::{self, Report};
+use conclave_protocol::frames::feed_wire::{self, FeedReport};
 use conclave_protocol::frames::seal_wire::{self, SealAnnouncement};
 use conclave_protocol::frames::{past_wire, read_wire};
 use conclave_protocol::in_flight::{InFlight, Payload};
@@ -146,7 +146,7 @@ impl<C: Callers> ClientCore<C> {
             let frame = past_wire::decode(bytes, FRAME_BYTES_MAX)?;
             self.effects.push_back(Effect::PastReply(from, Box::new(frame)));
         } else if feed_wire::is_in(bytes) {
-            self.watches.on_report(from, Report::decode(bytes)?, now_ms);
+            self.watches.on_report(from, FeedReport::decode(bytes)?, now_ms);
         } else if epoch_wire::is_in(bytes) {
             self.on_announcement(from, Announcement::decode(bytes)?, now_ms);
         } else if seal_wire::is_in(bytes) {

@@ -10,7 +10,7 @@ use conclave_protocol::epoch_chain::{EpochChain, EpochLink, MemberKeys};
 use conclave_protocol::frames::browse_wire::{Frame, Reply};
 use conclave_protocol::frames::client_wire::{NodeStatus, StatusDetails};
 use conclave_protocol::frames::past_wire;
-use conclave_protocol::frames::read_wire::Answer;
+use conclave_protocol::frames::read_wire::ReadAnswer;
 use conclave_protocol::in_flight::Transmission;
 use conclave_protocol::kv::call::CallError;
 use conclave_protocol::membership::Limits;
@@ -58,7 +58,7 @@ pub struct CallTime {
 
 /// A request to be ordered.
 #[derive(Debug)]
-pub struct Order {
+pub struct RequestToOrder {
     /// Its operations.
     pub operations: Vec<u8>,
     /// Whether it matters if it runs twice. If not, it is repeated when its session was closed.
@@ -157,7 +157,7 @@ pub enum Effect<C: Callers> {
     /// The read of a page has ended; with `None` if a barrier has to be ordered.
     Page(C::Page, Result<Option<Result<Paged, CallError>>, Failure>),
     /// Carry out this action of the watches.
-    Watch(watch::Action),
+    Watch(watch::WatchAction),
     /// The ledger went back, and the core has halted.
     WentBack(Loss),
     /// The reply to the driver's own question for a status, with its token.
@@ -169,5 +169,5 @@ pub enum Effect<C: Callers> {
     /// The reply to the driver's own query about the past.
     PastReply(ReplicaId, Box<Frame<past_wire::Reply>>),
     /// The reply to the driver's own read.
-    Answer(ReplicaId, Answer),
+    Answer(ReplicaId, ReadAnswer),
 }

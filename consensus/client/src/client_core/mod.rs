@@ -24,7 +24,8 @@ mod tests;
 mod waiting;
 
 pub use interface::{
-    CallTime, Callers, CoreConfig, Effect, Failure, Fault, Order, Outgoing, Proven, Signing,
+    CallTime, Callers, CoreConfig, Effect, Failure, Fault, Outgoing, Proven, RequestToOrder,
+    Signing,
 };
 
 use super::client_session::{ClientConfig, ClientSession, SessionState, Ticket};
@@ -42,7 +43,7 @@ use conclave_protocol::version::ClusterVersion;
 use connections::Replica;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use waiting::Waiting;
+use waiting::WaitingCalls;
 
 /// Calls that wait for a number, and reads in flight. A driver takes no more calls beyond either.
 const CALLS_MAX: usize = 1024;
@@ -67,14 +68,14 @@ pub struct ClientCore<C: Callers> {
     session: Option<ClientSession>,
     /// The start of the next session.
     state: SessionState,
-    waiting: Waiting<C::Order>,
-    sent: BTreeMap<Ticket, Sent<C::Order>>,
+    waiting: WaitingCalls<C::Order>,
+    sent: BTreeMap<Ticket, SentCall<C::Order>>,
     deadlines: BTreeSet<(u64, Ticket)>,
     signing: Signing,
     /// No caller waits for the reads by which the core checks continuity.
-    direct_reader: DirectReader<Reading<Option<C::Read>, Consistency>>,
-    quorum_reader: QuorumReader<Reading<Option<C::Read>, ()>>,
-    page_reader: PageReader<Reading<C::Page, Freshness>>,
+    direct_reader: DirectReader<UnorderedRead<Option<C::Read>, Consistency>>,
+    quorum_reader: QuorumReader<UnorderedRead<Option<C::Read>, ()>>,
+    page_reader: PageReader<UnorderedRead<C::Page, Freshness>>,
     watches: Watches,
     continuity: Continuity,
     is_halted: bool,
@@ -82,7 +83,7 @@ pub struct ClientCore<C: Callers> {
 }
 
 /// A call whose request the session has numbered.
-struct Sent<T> {
+struct SentCall<T> {
     caller: T,
     writes: bool,
     is_renewal: bool,
@@ -90,7 +91,7 @@ struct Sent<T> {
 }
 
 /// A read in flight.
-struct Reading<T, Kind> {
+struct UnorderedRead<T, Kind> {
     caller: T,
     kind: Kind,
     called_ms: u64,
@@ -115,7 +116,7 @@ impl<C: Callers> ClientCore<C> {
             copies_ms: None,
             session: None,
             state: SessionState::default(),
-            waiting: Waiting::default(),
+            waiting: WaitingCalls::default(),
             sent: BTreeMap::new(),
             deadlines: BTreeSet::new(),
             signing: Signing::default(),
@@ -199,7 +200,7 @@ impl<C: Callers> ClientCore<C> {
     pub fn abort(&mut self) {
         self.fail_waiting(&Failure::Aborted { was_sent: false });
         self.deadlines.clear();
-        for Sent { caller, .. } in std::mem::take(&mut self.sent).into_values() {
+        for SentCall { caller, .. } in std::mem::take(&mut self.sent).into_values() {
             self.fail(caller, Failure::Aborted { was_sent: true });
         }
         self.abort_reads();

@@ -1,7 +1,10 @@
 //! Moves waiting calls into the session as its windows admit them, and answers them.
 
 use super::waiting::{Call, Queue};
-use super::{CallTime, Callers, ClientCore, Effect, Failure, Fault, Order, Proven, Sent, Signing};
+use super::{
+    CallTime, Callers, ClientCore, Effect, Failure, Fault, Proven, RequestToOrder, SentCall,
+    Signing,
+};
 use crate::client_session::{
     ClientConfig, ClientSession, Completion, Event, Handover, RejectedSubmit, SessionState,
     SigningFailure, SubmitError,
@@ -14,7 +17,7 @@ use conclave_protocol::outcome::{Outcome, Refusal};
 
 impl<C: Callers> ClientCore<C> {
     /// Takes a request to be ordered. It waits without a number until the session has capacity.
-    pub fn order(&mut self, caller: C::Order, order: Order, time: CallTime, now_ms: u64) {
+    pub fn order(&mut self, caller: C::Order, order: RequestToOrder, time: CallTime, now_ms: u64) {
         self.waiting.push(Call { caller, order, time }, now_ms);
     }
 
@@ -133,15 +136,15 @@ impl<C: Callers> ClientCore<C> {
             self.fail(caller, failure);
             return true;
         }
-        let Order { operations, writes, is_renewal } = order;
+        let RequestToOrder { operations, writes, is_renewal } = order;
         match session.gather(operations) {
             Ok(ticket) => {
-                self.sent.insert(ticket, Sent { caller, writes, is_renewal, time });
+                self.sent.insert(ticket, SentCall { caller, writes, is_renewal, time });
                 self.deadlines.insert((time.deadline_ms, ticket));
                 true
             }
             Err(RejectedSubmit { reason, operations }) => {
-                let order = Order { operations, writes, is_renewal };
+                let order = RequestToOrder { operations, writes, is_renewal };
                 self.waiting.queue(queue).push_front(Call { caller, order, time });
                 let is_closed = matches!(reason, SubmitError::Closed(_));
                 self.drop_session_if(|it| is_closed || it.is_stuck(request_bytes_max));
@@ -164,7 +167,7 @@ impl<C: Callers> ClientCore<C> {
         {
             self.deadlines.pop_first();
             // The session keeps the request; only the caller stops waiting.
-            if let Some(Sent { caller, .. }) = self.sent.remove(&ticket) {
+            if let Some(SentCall { caller, .. }) = self.sent.remove(&ticket) {
                 self.fail(caller, Failure::TimedOut { was_sent: true });
             }
         }
@@ -243,7 +246,7 @@ impl<C: Callers> ClientCore<C> {
             self.fail_waiting(&failure);
         }
         for ticket in tickets {
-            let Some(Sent { caller, time, .. }) = self.sent.remove(&ticket) else { continue };
+            let Some(SentCall { caller, time, .. }) = self.sent.remove(&ticket) else { continue };
             self.deadlines.remove(&(time.deadline_ms, ticket));
             self.fail(caller, failure.clone());
         }
@@ -251,7 +254,7 @@ impl<C: Callers> ClientCore<C> {
 
     fn on_completed(&mut self, completion: Completion, now_ms: u64) {
         let Some(sent) = self.sent.remove(&completion.ticket) else { return };
-        let Sent { caller, writes, is_renewal, time } = sent;
+        let SentCall { caller, writes, is_renewal, time } = sent;
         self.deadlines.remove(&(time.deadline_ms, completion.ticket));
         let (header, request) = (&completion.proof.block.header, &completion.proof.request);
         self.continuity.on_block(time.called_ms, header);
@@ -275,7 +278,7 @@ impl<C: Callers> ClientCore<C> {
             && let Some(operations) = request.operations()
         {
             reached!("a call is repeated in another session");
-            let order = Order { operations: operations.to_vec(), writes, is_renewal };
+            let order = RequestToOrder { operations: operations.to_vec(), writes, is_renewal };
             self.order(caller, order, time, now_ms);
         } else if let Some(refusal) = forgotten {
             self.fail(caller, Failure::SessionClosed(refusal.clone()));

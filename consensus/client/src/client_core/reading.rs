@@ -1,13 +1,13 @@
 //! Passes reads that are not ordered to their readers, and shows each linearizable result to the check of continuity.
 
-use super::{CallTime, Callers, ClientCore, Effect, Failure, Reading};
-use crate::continuity::Action;
+use super::{CallTime, Callers, ClientCore, Effect, Failure, UnorderedRead};
+use crate::continuity::ContinuityAction;
 use crate::direct_reader::{self, DirectEvent};
 use crate::page_reader::{self, Freshness, PageEvent};
 use crate::quorum_reader::{self, Agreed, ReadEvent};
 use crate::watch::{self, Watches};
 use conclave_protocol::frames::page_wire::{PageQuery, Tip};
-use conclave_protocol::frames::read_wire::{self, Answer, Consistency};
+use conclave_protocol::frames::read_wire::{self, Consistency, ReadAnswer};
 use conclave_protocol::kv::Transaction;
 use conclave_protocol::types::ReplicaId;
 
@@ -26,10 +26,10 @@ impl<C: Callers> ClientCore<C> {
     ) {
         let called_ms = time.called_ms;
         if self.config.faults.replicas_may_lie() && consistency != Consistency::Stale {
-            let reading = Reading { caller, kind: (), called_ms };
+            let reading = UnorderedRead { caller, kind: (), called_ms };
             self.quorum_reader.read(reading, operations, time.halfway_ms(), now_ms);
         } else {
-            let reading = Reading { caller, kind: consistency, called_ms };
+            let reading = UnorderedRead { caller, kind: consistency, called_ms };
             self.direct_reader.read(reading, operations, consistency, time.deadline_ms);
         }
     }
@@ -56,7 +56,7 @@ impl<C: Callers> ClientCore<C> {
     ) {
         let latest_ms =
             if kind == Freshness::Linearizable { time.halfway_ms() } else { time.deadline_ms };
-        let reading = Reading { caller, kind, called_ms: time.called_ms };
+        let reading = UnorderedRead { caller, kind, called_ms: time.called_ms };
         self.page_reader.read(reading, query, kind, latest_ms);
     }
 
@@ -75,7 +75,7 @@ impl<C: Callers> ClientCore<C> {
         self.direct_reader.leader().or_else(|| self.session.as_ref()?.primary())
     }
 
-    pub(super) fn on_answer(&mut self, from: ReplicaId, answer: Answer, now_ms: u64) {
+    pub(super) fn on_answer(&mut self, from: ReplicaId, answer: ReadAnswer, now_ms: u64) {
         if direct_reader::TOKENS.contains(&answer.token) {
             self.direct_reader.on_answer(from, answer, now_ms);
         } else if page_reader::TOKENS.contains(&answer.token) {
@@ -90,10 +90,10 @@ impl<C: Callers> ClientCore<C> {
     pub(super) fn abort_reads(&mut self) {
         let aborted = || Failure::Aborted { was_sent: false };
         self.quorum_reader.give_up_all();
-        for Reading { caller, .. } in self.direct_reader.take_callers() {
+        for UnorderedRead { caller, .. } in self.direct_reader.take_callers() {
             self.end_read(caller, Err(aborted()));
         }
-        for Reading { caller, .. } in self.page_reader.take_callers() {
+        for UnorderedRead { caller, .. } in self.page_reader.take_callers() {
             self.effects.push_back(Effect::Page(caller, Err(aborted())));
         }
     }
@@ -103,7 +103,7 @@ impl<C: Callers> ClientCore<C> {
         while let Some(event) = self.direct_reader.poll() {
             match event {
                 DirectEvent::Ask(id, question) => self.send_bytes(id, read_wire::encode(&question)),
-                DirectEvent::Done(Reading { caller, kind, called_ms }, state) => {
+                DirectEvent::Done(UnorderedRead { caller, kind, called_ms }, state) => {
                     if kind != Consistency::Stale {
                         self.continuity.on_result(called_ms, state.height, state.height);
                     }
@@ -120,7 +120,7 @@ impl<C: Callers> ClientCore<C> {
         while let Some(event) = self.quorum_reader.poll() {
             match event {
                 ReadEvent::Ask(id, question) => self.send_bytes(id, read_wire::encode(&question)),
-                ReadEvent::Agreed(Reading { caller, called_ms, .. }, agreed) => {
+                ReadEvent::Agreed(UnorderedRead { caller, called_ms, .. }, agreed) => {
                     self.continuity.on_result(called_ms, agreed.state.height, agreed.ceiling);
                     let result = self.checked(agreed);
                     self.end_read(caller, result);
@@ -133,12 +133,12 @@ impl<C: Callers> ClientCore<C> {
         }
     }
 
-    fn on_page_event(&mut self, event: PageEvent<Reading<C::Page, Freshness>>) {
+    fn on_page_event(&mut self, event: PageEvent<UnorderedRead<C::Page, Freshness>>) {
         let (caller, result) = match event {
             PageEvent::Ask(id, question) => {
                 return self.send_bytes(id, read_wire::encode(&question));
             }
-            PageEvent::Done(Reading { caller, kind, called_ms }, outcome) => {
+            PageEvent::Done(UnorderedRead { caller, kind, called_ms }, outcome) => {
                 if let (Freshness::Linearizable, Ok(paged)) = (kind, &outcome) {
                     self.continuity.on_result(called_ms, paged.tip.height, paged.tip.height);
                 }
@@ -151,7 +151,7 @@ impl<C: Callers> ClientCore<C> {
     }
 
     /// The next action of the watches. The driver carries it out before they go on.
-    pub(super) fn poll_watches(&mut self) -> Option<watch::Action> {
+    pub(super) fn poll_watches(&mut self) -> Option<watch::WatchAction> {
         if let Some(leader) = self.leader() {
             self.watches.set_leader(leader);
         }
@@ -161,13 +161,13 @@ impl<C: Callers> ClientCore<C> {
     pub(super) fn serve_continuity(&mut self, now_ms: u64) {
         while let Some(action) = self.continuity.poll() {
             match action {
-                Action::Ask(id, frame) => self.send_bytes(id, frame.encode()),
-                Action::AskAll(frame) => {
+                ContinuityAction::Ask(id, frame) => self.send_bytes(id, frame.encode()),
+                ContinuityAction::AskAll(frame) => {
                     for id in Vec::from_iter(self.connected()) {
                         self.send_bytes(id, frame.encode());
                     }
                 }
-                Action::Read => self.read_height(now_ms),
+                ContinuityAction::Read => self.read_height(now_ms),
             }
         }
         self.is_continuous();

@@ -98,8 +98,11 @@ impl Scene {
     /// Makes these calls, whose operations consist of their numbers.
     fn call(&mut self, callers: impl IntoIterator<Item = u8>, bytes: usize, timeout_ms: u64) {
         for caller in callers {
-            let order =
-                Order { operations: vec![caller; bytes], writes: true, is_renewal: bytes == 1 };
+            let order = RequestToOrder {
+                operations: vec![caller; bytes],
+                writes: true,
+                is_renewal: bytes == 1,
+            };
             let time = CallTime { called_ms: self.now_ms, deadline_ms: self.now_ms + timeout_ms };
             self.core.order(caller, order, time, self.now_ms);
         }

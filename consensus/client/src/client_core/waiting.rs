@@ -1,6 +1,6 @@
 //! The calls that the session has not numbered yet. Under overload, calls queue here, where they can still fail without any effect.
 
-use super::{CallTime, Order};
+use super::{CallTime, RequestToOrder};
 use conclave_protocol::size::Size;
 use std::collections::VecDeque;
 
@@ -10,7 +10,7 @@ const SWEEP_MS: u64 = 250;
 /// A call that waits.
 pub(super) struct Call<T> {
     pub(super) caller: T,
-    pub(super) order: Order,
+    pub(super) order: RequestToOrder,
     pub(super) time: CallTime,
 }
 
@@ -25,7 +25,7 @@ pub(super) enum Queue {
 impl Queue {
     pub(super) const ALL: [Self; 3] = [Self::Renewals, Self::Large, Self::Small];
 
-    fn of(order: &Order) -> Self {
+    fn of(order: &RequestToOrder) -> Self {
         match Size::of_operations(order.operations.len()) {
             Size::Large => Self::Large,
             Size::Small if order.is_renewal => Self::Renewals,
@@ -38,18 +38,18 @@ impl Queue {
     }
 }
 
-pub(super) struct Waiting<T> {
+pub(super) struct WaitingCalls<T> {
     queues: [VecDeque<Call<T>>; 3],
     sweep_ms: u64,
 }
 
-impl<T> Default for Waiting<T> {
+impl<T> Default for WaitingCalls<T> {
     fn default() -> Self {
         Self { queues: Default::default(), sweep_ms: u64::MAX }
     }
 }
 
-impl<T> Waiting<T> {
+impl<T> WaitingCalls<T> {
     pub(super) fn len(&self) -> usize {
         self.queues.iter().map(VecDeque::len).sum()
     }

@@ -1,10 +1,10 @@
 //! Checks which of the replicas' answers are proven, and acts on them.
 
 use super::primary_guess::OWN_TOKEN;
-use super::tally::Counted;
+use super::tally::TallyResult;
 use super::{
-    ClientSession, Completion, Destination, Event, Fallback, Misbehaviour, OPENING, Phase, Resend,
-    SessionState, Ticket, WindowEntry,
+    ClientSession, Completion, Destination, Event, Fallback, Misbehaviour, OPENING, Resend,
+    SessionPhase, SessionState, Ticket, WindowEntry,
 };
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
@@ -38,7 +38,7 @@ impl ClientSession {
         if replica != from || header.cluster != self.config.cluster {
             return self.misbehaved(from, Misbehaviour::Name);
         }
-        if let Phase::Opening { pending, granted_by, .. } = &mut self.phase {
+        if let SessionPhase::Opening { pending, granted_by, .. } = &mut self.phase {
             pending.has_reply = true;
             let own = results.iter().find(|entry| entry.request == pending.request.digest());
             if own.is_some_and(|entry| !Outcome::is_refusal(&entry.result)) {
@@ -48,10 +48,10 @@ impl ClientSession {
         let Some(signers) = self.signers(&header, from) else { return };
         let signed = self.config.receipts && self.config.faults.replicas_may_lie();
         let (block, is_final) = match self.tally.count(signers, from, attestation, signed) {
-            Ok(Counted::Proven(block)) => (block, true),
-            Ok(Counted::Unsigned(block)) => (block, false),
-            Ok(Counted::Unproven) => return self.listening.helped(from),
-            Ok(Counted::LacksOwn) => {
+            Ok(TallyResult::Proven(block)) => (block, true),
+            Ok(TallyResult::Unsigned(block)) => (block, false),
+            Ok(TallyResult::Unproven) => return self.listening.helped(from),
+            Ok(TallyResult::LacksOwn) => {
                 self.awaits_own_replica = true;
                 return self.listening.helped(from);
             }
@@ -162,11 +162,11 @@ impl ClientSession {
             self.outstanding_bytes -= bytes;
             self.advance();
             self.listen_to_fewer(now_ms);
-            if let Phase::Open(open) = self.phase
+            if let SessionPhase::Open(open) = self.phase
                 && (outcome == Outcome::Refused(Refusal::NotOpen(open))
                     || self.is_contested(&outcome))
             {
-                self.phase = Phase::Closed(open);
+                self.phase = SessionPhase::Closed(open);
             }
             let ResultEntry { result, path, .. } = entry;
             let proof = Proof { request: pending.request, result, path, block };
@@ -177,8 +177,8 @@ impl ClientSession {
     }
 
     fn on_open_outcome(&mut self, outcome: Outcome, block: &BlockHeader, now_ms: u64) {
-        let Phase::Opening { pending, attempts, .. } =
-            std::mem::replace(&mut self.phase, Phase::Failed)
+        let SessionPhase::Opening { pending, attempts, .. } =
+            std::mem::replace(&mut self.phase, SessionPhase::Failed)
         else {
             return;
         };
@@ -198,7 +198,7 @@ impl ClientSession {
                     self.opened(session, closing, block);
                 }
                 self.state = SessionState { opened, session: Some(session) };
-                (self.phase, self.opened_ms) = (Phase::Open(session), now_ms);
+                (self.phase, self.opened_ms) = (SessionPhase::Open(session), now_ms);
                 self.send(Destination::All, ClientFrame::Attach { session });
                 self.out.push(Event::Opened { session, state: self.state });
             }

@@ -2,7 +2,7 @@
 //! what it has, and then sends.
 
 use super::{
-    ClientSession, Event, OUTSTANDING_BYTES_MAX, Phase, RejectedSubmit, SigningFailure,
+    ClientSession, Event, OUTSTANDING_BYTES_MAX, RejectedSubmit, SessionPhase, SigningFailure,
     SubmitError, Ticket, WindowEntry,
 };
 use conclave_crypto::{SigningError, reached};
@@ -77,8 +77,8 @@ impl ClientSession {
         let is_full =
             in_window >= REQUEST_WINDOW || self.outstanding_bytes >= OUTSTANDING_BYTES_MAX;
         let reason = match self.phase {
-            Phase::Open(session) if self.is_used_up() => SubmitError::Closed(session),
-            Phase::Open(session) if !is_full => {
+            SessionPhase::Open(session) if self.is_used_up() => SubmitError::Closed(session),
+            SessionPhase::Open(session) if !is_full => {
                 let acknowledged = RequestNumber(self.acknowledged);
                 let number = acknowledged.plus(in_window + 1);
                 self.outstanding_bytes += operations.len();
@@ -88,9 +88,9 @@ impl ClientSession {
                 self.gathered.push(Request { client: self.config.key.public(), body });
                 return Ok(Ticket(number.0));
             }
-            Phase::Open(_) => SubmitError::WindowFull,
-            Phase::Closed(session) => SubmitError::Closed(session),
-            Phase::Opening { .. } | Phase::Failed => SubmitError::NotOpen,
+            SessionPhase::Open(_) => SubmitError::WindowFull,
+            SessionPhase::Closed(session) => SubmitError::Closed(session),
+            SessionPhase::Opening { .. } | SessionPhase::Failed => SubmitError::NotOpen,
         };
         Err(RejectedSubmit { reason, operations })
     }

@@ -11,7 +11,7 @@
 //!    the caller may submit the transaction in a new session. No other refusal permits that: a session that is closed
 //!    has forgotten what it executed.
 
-use super::{ClientSession, Phase};
+use super::{ClientSession, SessionPhase};
 use conclave_crypto::{mistake, reached};
 use conclave_protocol::message::{BlockHeader, RequestBody};
 use conclave_protocol::outcome::{Outcome, Refusal};
@@ -70,7 +70,7 @@ impl ClientSession {
     /// records may name a block of an epoch that has ended, or whose members are gone. They would then send the same
     /// reply for ever, and never order the question.
     pub(super) fn inherits_in_vain(&self, now_ms: u64) -> bool {
-        let Phase::Opening { pending, .. } = &self.phase else { return false };
+        let SessionPhase::Opening { pending, .. } = &self.phase else { return false };
         self.inheriting.is_some()
             && pending.has_reply
             && now_ms.saturating_sub(pending.sent_ms) >= self.config.view_change_timeout_ms

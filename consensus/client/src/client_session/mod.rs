@@ -69,7 +69,7 @@ use window::Window;
 pub const OUTSTANDING_BYTES_MAX: usize = 64 << 20;
 
 /// A request in flight.
-struct Pending {
+struct RequestInFlight {
     request: SignedRequest,
     /// The newest epoch that was proven when the request was first sent.
     epoch: Epoch,
@@ -105,13 +105,13 @@ struct Fallback {
 }
 
 enum WindowEntry {
-    Waiting(Box<Pending>),
+    Waiting(Box<RequestInFlight>),
     Answered,
 }
 
-enum Phase {
+enum SessionPhase {
     Opening {
-        pending: Box<Pending>,
+        pending: Box<RequestInFlight>,
         attempts: u32,
         /// The replicas that say that this attempt has succeeded.
         granted_by: BTreeSet<ReplicaId>,
@@ -137,7 +137,7 @@ pub struct ClientSession {
     awaits_own_replica: bool,
     state: SessionState,
     nonce: [u8; 16],
-    phase: Phase,
+    phase: SessionPhase,
     /// The session that an earlier process left, until the replicas have said whether it is still open.
     inheriting: Option<Handover>,
     /// How the session was opened, if it can be handed on.
@@ -217,7 +217,7 @@ impl ClientSession {
             awaits_own_replica: false,
             state,
             nonce,
-            phase: Phase::Failed,
+            phase: SessionPhase::Failed,
             inheriting: None,
             opening: None,
             openings: Openings::default(),
@@ -248,8 +248,8 @@ impl ClientSession {
     #[must_use]
     pub fn session(&self) -> Option<SessionId> {
         match self.phase {
-            Phase::Open(session) => Some(session),
-            Phase::Opening { .. } | Phase::Closed(_) | Phase::Failed => None,
+            SessionPhase::Open(session) => Some(session),
+            SessionPhase::Opening { .. } | SessionPhase::Closed(_) | SessionPhase::Failed => None,
         }
     }
 
@@ -320,7 +320,7 @@ impl ClientSession {
         let session = self.session().unwrap_or(SessionId(0));
         self.send(to, ClientFrame::Attach { session });
         self.send(to, ClientFrame::Status { token: self.primary.token() });
-        if let Phase::Opening { pending, .. } = &self.phase {
+        if let SessionPhase::Opening { pending, .. } = &self.phase {
             let request = pending.request.clone();
             self.send(to, ClientFrame::Submit { request, resent: true });
         }
@@ -374,7 +374,7 @@ impl ClientSession {
     #[must_use]
     pub fn on_tick(&mut self, now_ms: u64) -> Vec<Event> {
         self.resend_due(now_ms);
-        if self.outstanding > 0 || matches!(self.phase, Phase::Opening { .. }) {
+        if self.outstanding > 0 || matches!(self.phase, SessionPhase::Opening { .. }) {
             self.ask_status(now_ms);
         }
         if self.ends_wanted && now_ms >= self.ends_at_ms {
@@ -417,11 +417,11 @@ impl ClientSession {
         self.slots.get_mut(usize::try_from(place).ok()?)
     }
 
-    fn pending_mut(&mut self, number: u64) -> Option<&mut Pending> {
+    fn pending_mut(&mut self, number: u64) -> Option<&mut RequestInFlight> {
         if number == OPENING {
             return match &mut self.phase {
-                Phase::Opening { pending, .. } => Some(pending),
-                Phase::Open(_) | Phase::Closed(_) | Phase::Failed => None,
+                SessionPhase::Opening { pending, .. } => Some(pending),
+                SessionPhase::Open(_) | SessionPhase::Closed(_) | SessionPhase::Failed => None,
             };
         }
         match self.slot_mut(number)? {

@@ -7,7 +7,7 @@
 //! The replies to the replay reach this process too. It then asks with a count that no key ever reaches, and for which no liar has
 //! a request. That one is ordered and refused.
 
-use super::{ClientSession, Phase};
+use super::{ClientSession, SessionPhase};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};
 use conclave_protocol::message::RequestBody;
@@ -18,7 +18,7 @@ pub(super) const UNREACHABLE_COUNT: u64 = 1 << 52;
 impl ClientSession {
     /// The digest of the OpenSession, if it has waited for a view-change timeout, and f+1 members report that its session exists.
     pub(super) fn overtaken_opening(&self, now_ms: u64) -> Option<Digest> {
-        let Phase::Opening { pending, granted_by, .. } = &self.phase else { return None };
+        let SessionPhase::Opening { pending, granted_by, .. } = &self.phase else { return None };
         // A member that has granted the request reports this process's own session, whose proof is only late.
         let newest = self.newest_reported(|id| !granted_by.contains(id));
         let is_overtaken = newest.0 >= pending.request.key().number.0

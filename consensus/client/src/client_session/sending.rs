@@ -2,8 +2,8 @@
 
 use super::window::Window;
 use super::{
-    ClientSession, Destination, Fallback, OPENING, Pending, Phase, Resend, SigningFailure,
-    WindowEntry,
+    ClientSession, Destination, Fallback, OPENING, RequestInFlight, Resend, SessionPhase,
+    SigningFailure, WindowEntry,
 };
 use conclave_crypto::{mistake, reached};
 use conclave_protocol::frames::client_wire::ClientFrame;
@@ -38,13 +38,13 @@ impl ClientSession {
             Ok(request) => request,
             Err(error) => {
                 self.signing_failure = Some(SigningFailure { error, tickets: Vec::new() });
-                self.phase = Phase::Failed;
+                self.phase = SessionPhase::Failed;
                 return;
             }
         };
         let pending = self.launch(OPENING, request, Destination::All, now_ms);
         let (pending, granted_by) = (Box::new(pending), BTreeSet::new());
-        self.phase = Phase::Opening { pending, attempts, granted_by };
+        self.phase = SessionPhase::Opening { pending, attempts, granted_by };
         self.ask_status(now_ms);
     }
 
@@ -55,7 +55,7 @@ impl ClientSession {
         request: SignedRequest,
         to: Destination,
         now_ms: u64,
-    ) -> Pending {
+    ) -> RequestInFlight {
         self.by_digest.insert(request.digest(), number);
         if let Destination::One(replica) | Destination::Copied(replica) = to {
             self.listen_to(replica);
@@ -65,7 +65,7 @@ impl ClientSession {
         self.send(to, ClientFrame::Submit { request: request.clone(), resent });
         let replicas = self.replicas();
         self.window(Size::of(&request)).insert(number, request.wire_bytes(), replicas, now_ms);
-        Pending {
+        RequestInFlight {
             request,
             epoch: self.chain().newest(),
             sent_to: single_replica(to),
@@ -92,7 +92,11 @@ impl ClientSession {
     }
 
     /// Lets these requests go to all replicas at the next tick.
-    pub(super) fn resend_at_once(&mut self, chosen: impl Fn(&Pending) -> bool, now_ms: u64) {
+    pub(super) fn resend_at_once(
+        &mut self,
+        chosen: impl Fn(&RequestInFlight) -> bool,
+        now_ms: u64,
+    ) {
         for number in Vec::from_iter(self.windows.iter().flat_map(Window::numbers)) {
             if let Some(pending) = self.pending_mut(number).filter(|pending| chosen(pending)) {
                 pending.resend = Some(Resend::ToAll);

@@ -13,7 +13,7 @@ use std::sync::Arc;
 pub(super) const BLOCKS_MAX: usize = 2 * conclave_protocol::message::REQUEST_WINDOW as usize;
 
 /// What is known of a block after a reply.
-pub(super) enum Counted {
+pub(super) enum TallyResult {
     /// Too few replicas vouch for it.
     Unproven,
     /// Enough replicas vouch for it, but none of the client's own.
@@ -50,10 +50,10 @@ impl Tally {
         replica: ReplicaId,
         signature: Signature,
         signed: bool,
-    ) -> Result<Counted, AttestationError> {
+    ) -> Result<TallyResult, AttestationError> {
         let hash = signers.hash();
         if let Some(Block::Proven(block)) = self.blocks.get(&hash) {
-            return Ok(Counted::Proven(block.clone()));
+            return Ok(TallyResult::Proven(block.clone()));
         }
         if let Some(Block::Gathering(earlier)) = self.blocks.get(&hash) {
             signers.take_over(Signers::clone(earlier));
@@ -70,15 +70,15 @@ impl Tally {
         }
         let confirmed = || signers.confirmed().filter(|_| !signed || !signers.can_be_attested());
         if let Some(proven) = signers.attested().or_else(confirmed) {
-            return Ok(Counted::Proven(self.keep(hash, ProvenBlock::new(&proven, &signers))));
+            return Ok(TallyResult::Proven(self.keep(hash, ProvenBlock::new(&proven, &signers))));
         }
         let unsigned = signers.confirmed().map(|proven| ProvenBlock::new(&proven, &signers));
         let lacks_own = signers.has_enough_confirmations() && !signers.has_own_word();
-        let unproven = if lacks_own { Counted::LacksOwn } else { Counted::Unproven };
+        let unproven = if lacks_own { TallyResult::LacksOwn } else { TallyResult::Unproven };
         if signers.counts(replica) {
             self.blocks.insert(hash, Block::Gathering(Box::new(signers)));
         }
-        Ok(unsigned.map_or(unproven, Counted::Unsigned))
+        Ok(unsigned.map_or(unproven, TallyResult::Unsigned))
     }
 
     /// Keeps a proven block, and forgets the oldest one if there are too many.

@@ -22,8 +22,8 @@ use super::read_voters::{Reach, ReadVoters};
 use conclave_crypto::{mistake, reached};
 use conclave_protocol::epoch_chain::MemberKeys;
 use conclave_protocol::frames::read_batch::ReadResult;
-use conclave_protocol::frames::read_wire::{Answer, Consistency, Question};
-use conclave_protocol::outcome::{Found, State};
+use conclave_protocol::frames::read_wire::{Consistency, Question, ReadAnswer};
+use conclave_protocol::outcome::{ReadOutcome, State};
 use conclave_protocol::types::ReplicaId;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -60,7 +60,7 @@ pub struct DirectReader<T> {
     /// The voters that are connected.
     connections: BTreeMap<ReplicaId, Connection>,
     /// The reads that have not ended, by their tokens.
-    reads: BTreeMap<u64, Read<T>>,
+    reads: BTreeMap<u64, DirectReadInFlight<T>>,
     /// The `due_ms` and the token of each read.
     due: BTreeSet<(u64, u64)>,
     /// The tokens of the reads that leave with the next flush.
@@ -80,7 +80,7 @@ struct Connection {
     transfer_ms: Option<u64>,
 }
 
-struct Read<T> {
+struct DirectReadInFlight<T> {
     caller: T,
     consistency: Consistency,
     operations: Vec<u8>,
@@ -183,7 +183,7 @@ impl<T> DirectReader<T> {
     ) {
         let may_lie = self.voters.members().faults().replicas_may_lie();
         assert!(consistency == Consistency::Stale || !may_lie, "this read needs a quorum");
-        let read = Read {
+        let read = DirectReadInFlight {
             caller,
             consistency,
             operations,
@@ -209,34 +209,39 @@ impl<T> DirectReader<T> {
     }
 
     /// Handles a reply of this authenticated replica.
-    pub fn on_answer(&mut self, from: ReplicaId, Answer { token, found }: Answer, now_ms: u64) {
+    pub fn on_answer(
+        &mut self,
+        from: ReplicaId,
+        ReadAnswer { token, found }: ReadAnswer,
+        now_ms: u64,
+    ) {
         let (is_trusted, is_voter) =
             (self.needed() == 1, self.voters.members().key(from).is_some());
         let Some(read) = self.reads.get_mut(&token).filter(|_| is_voter) else { return };
         match found {
             // A result is just as good if its replica was asked before the present one.
-            Found::State(state) if is_trusted => {
+            ReadOutcome::State(state) if is_trusted => {
                 if read.consistency != Consistency::Stale {
                     (self.leader, self.unreachable_leader) = (Some(from), None);
                 }
                 self.succeed(token, state, now_ms);
             }
             _ if !read.asked.contains(&from) => {}
-            Found::Elsewhere { leader } if is_trusted => {
+            ReadOutcome::Elsewhere { leader } if is_trusted => {
                 read.asked.clear();
                 if mistake!("read-sent-on-as-stale") {
                     read.consistency = Consistency::Stale;
                 }
                 self.on_referral(token, leader, now_ms);
             }
-            Found::NotReadOnly if is_trusted => self.end(token, DirectEvent::NotReadOnly),
-            Found::State(State { height, timestamp, answer }) => {
+            ReadOutcome::NotReadOnly if is_trusted => self.end(token, DirectEvent::NotReadOnly),
+            ReadOutcome::State(State { height, timestamp, answer }) => {
                 let result = ReadResult::Whole(answer);
                 read.tally.add(Vote::new(from, (height, timestamp), Some(result)));
                 self.review(token, now_ms);
             }
             // One replica alone cannot end a read: it may lie.
-            Found::Elsewhere { .. } | Found::NotReadOnly => {
+            ReadOutcome::Elsewhere { .. } | ReadOutcome::NotReadOnly => {
                 read.asked.retain(|asked| *asked != from);
                 read.tally.remove(from);
                 self.review(token, now_ms);
@@ -293,7 +298,7 @@ impl<T> DirectReader<T> {
         self.voters.members().sizes().f_plus_one()
     }
 
-    fn gather(&mut self, is_affected: impl Fn(&Read<T>) -> bool) {
+    fn gather(&mut self, is_affected: impl Fn(&DirectReadInFlight<T>) -> bool) {
         let affected = self.reads.iter().filter(|(_, read)| is_affected(read));
         self.gathered.extend(affected.map(|(token, _)| *token));
     }
@@ -382,7 +387,7 @@ impl<T> DirectReader<T> {
     /// Until when a read is not sent again because its replies may be part of long transfers: another reply would only
     /// queue behind the first one. While other reads are in flight that time is limited, because the transfers may be
     /// replies to those, and the reply to this one may be lost.
-    fn transferred_by_ms(&self, read: &Read<T>) -> Option<u64> {
+    fn transferred_by_ms(&self, read: &DirectReadInFlight<T>) -> Option<u64> {
         if !read.awaits_replies() {
             return None;
         }
@@ -416,7 +421,7 @@ impl<T> DirectReader<T> {
     }
 }
 
-impl<T> Read<T> {
+impl<T> DirectReadInFlight<T> {
     fn awaits_replies(&self) -> bool {
         self.tally.len() < self.asked.len()
     }

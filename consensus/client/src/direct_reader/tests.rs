@@ -27,8 +27,8 @@ fn state(result: u8) -> State {
     State { height: Sequence(1), timestamp: Timestamp(1), answer: vec![result] }
 }
 
-fn elsewhere(leader: Option<u16>) -> Found {
-    Found::Elsewhere { leader: leader.map(ReplicaId) }
+fn elsewhere(leader: Option<u16>) -> ReadOutcome {
+    ReadOutcome::Elsewhere { leader: leader.map(ReplicaId) }
 }
 
 impl Client {
@@ -45,8 +45,8 @@ impl Client {
         self.flush()
     }
 
-    fn reply(&mut self, from: u16, token: u64, found: Found) -> Vec<u16> {
-        self.reader.on_answer(ReplicaId(from), Answer { token, found }, self.now_ms);
+    fn reply(&mut self, from: u16, token: u64, found: ReadOutcome) -> Vec<u16> {
+        self.reader.on_answer(ReplicaId(from), ReadAnswer { token, found }, self.now_ms);
         self.flush()
     }
 
@@ -80,7 +80,7 @@ fn a_read_follows_a_referral_and_later_ones_go_to_that_leader_until_it_disconnec
     let mut client = Client::new(Faults::Crash, &[0, 1, 2, 3]);
     assert_eq!(client.read(Consistency::Linearizable), [0]);
     assert_eq!(client.reply(0, FIRST, elsewhere(Some(2))), [2]);
-    client.reply(2, FIRST, Found::State(state(7)));
+    client.reply(2, FIRST, ReadOutcome::State(state(7)));
     assert_eq!(client.ended, [DirectEvent::Done((), state(7))]);
     assert_eq!(client.read(Consistency::Lease), [2]);
     client.reader.set_connection(ReplicaId(2), false);
@@ -125,7 +125,7 @@ fn a_result_counts_although_another_replica_was_asked_since() {
     let mut client = Client::new(Faults::Crash, &[0, 1]);
     assert_eq!(client.read(Consistency::Linearizable), [0]);
     assert_eq!(client.wait(false), [1]);
-    client.reply(0, FIRST, Found::State(state(7)));
+    client.reply(0, FIRST, ReadOutcome::State(state(7)));
     assert_eq!(client.ended, [DirectEvent::Done((), state(7))]);
 }
 
@@ -159,12 +159,12 @@ fn a_read_waits_for_a_connection_and_ends_at_its_deadline() {
 fn where_replicas_may_lie_one_of_them_cannot_end_a_stale_read() {
     let mut client = Client::new(Faults::Byzantine, &[0, 1, 2, 3]);
     assert_eq!(client.read(Consistency::Stale), [0, 1, 2, 3]);
-    client.reply(0, FIRST, Found::NotReadOnly);
-    client.reply(1, FIRST, Found::State(state(7)));
-    client.reply(1, FIRST, Found::State(state(7)));
-    client.reply(2, FIRST, Found::State(state(8)));
+    client.reply(0, FIRST, ReadOutcome::NotReadOnly);
+    client.reply(1, FIRST, ReadOutcome::State(state(7)));
+    client.reply(1, FIRST, ReadOutcome::State(state(7)));
+    client.reply(2, FIRST, ReadOutcome::State(state(8)));
     assert!(client.ended.is_empty());
-    client.reply(3, FIRST, Found::State(state(8)));
+    client.reply(3, FIRST, ReadOutcome::State(state(8)));
     assert_eq!(client.ended, [DirectEvent::Done((), state(8))]);
 }
 
@@ -172,8 +172,8 @@ fn where_replicas_may_lie_one_of_them_cannot_end_a_stale_read() {
 fn a_stale_read_whose_results_all_differ_is_soon_sent_again() {
     let mut client = Client::new(Faults::Byzantine, &[0, 1]);
     client.read(Consistency::Stale);
-    client.reply(0, FIRST, Found::State(state(7)));
-    client.reply(1, FIRST, Found::State(state(8)));
+    client.reply(0, FIRST, ReadOutcome::State(state(7)));
+    client.reply(1, FIRST, ReadOutcome::State(state(8)));
     assert_eq!((client.wait(false), client.now_ms), (vec![0, 1], RETRY_MS));
 }
 
@@ -183,6 +183,6 @@ fn a_former_voter_has_no_say() {
     client.read(Consistency::Linearizable);
     client.reader.set_members(&voters(1..4, Faults::Crash));
     (0..2).for_each(|id| client.reader.set_connection(ReplicaId(id), true));
-    assert_eq!(client.reply(0, FIRST, Found::State(state(7))), [1]);
+    assert_eq!(client.reply(0, FIRST, ReadOutcome::State(state(7))), [1]);
     assert!(client.ended.is_empty());
 }

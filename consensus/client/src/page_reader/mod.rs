@@ -30,9 +30,9 @@ use conclave_protocol::epoch_chain::MemberKeys;
 use conclave_protocol::frames::page_wire::{
     Page, PageBatch, PageQuery, PageReply, QUERIES_MAX, Tip,
 };
-use conclave_protocol::frames::read_wire::{Answer, Consistency, Question};
+use conclave_protocol::frames::read_wire::{Consistency, Question, ReadAnswer};
 use conclave_protocol::kv::call::{CallError, Revision};
-use conclave_protocol::outcome::Found;
+use conclave_protocol::outcome::ReadOutcome;
 use conclave_protocol::own_voters::OwnVoters;
 use conclave_protocol::types::ReplicaId;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -102,23 +102,23 @@ pub struct PageReader<T> {
     voters: ReadVoters,
     /// The voters for which a round has waited in vain, and which have not been in time since.
     slow: BTreeSet<ReplicaId>,
-    reads: BTreeMap<u64, Read<T>>,
+    reads: BTreeMap<u64, PageReadInFlight<T>>,
     /// The numbers of the reads that leave with the next flush.
     gathered: Vec<u64>,
     next_number: u64,
     events: VecDeque<PageEvent<T>>,
 }
 
-struct Read<T> {
+struct PageReadInFlight<T> {
     caller: T,
     proof: PageProof,
     latest_ms: u64,
     /// The rounds that have ended.
     rounds: u32,
-    stage: Stage,
+    stage: PageReadStage,
 }
 
-enum Stage {
+enum PageReadStage {
     Gathered,
     Asked(Round),
     Paused { until_ms: u64 },
@@ -184,7 +184,7 @@ impl<T> PageReader<T> {
         for read in self.reads.values_mut() {
             let PageProof { query, freshness, .. } = &read.proof;
             read.proof = PageProof::new(query.clone(), *freshness, sizes, members.own().clone());
-            (read.rounds, read.stage) = (0, Stage::Gathered);
+            (read.rounds, read.stage) = (0, PageReadStage::Gathered);
         }
         self.gathered = self.reads.keys().copied().collect();
     }
@@ -200,7 +200,13 @@ impl<T> PageReader<T> {
     pub fn read(&mut self, caller: T, query: PageQuery, freshness: Freshness, latest_ms: u64) {
         let proof =
             PageProof::new(query, freshness, self.sizes(), self.voters.members().own().clone());
-        let read = Read { caller, proof, latest_ms, rounds: 0, stage: Stage::Gathered };
+        let read = PageReadInFlight {
+            caller,
+            proof,
+            latest_ms,
+            rounds: 0,
+            stage: PageReadStage::Gathered,
+        };
         self.reads.insert(self.next_number, read);
         self.gathered.push(self.next_number);
         self.next_number += 1;
@@ -242,13 +248,13 @@ impl<T> PageReader<T> {
     }
 
     /// Handles a reply of this authenticated replica. One that comes late for its round still counts.
-    pub fn on_answer(&mut self, from: ReplicaId, answer: Answer, now_ms: u64) {
+    pub fn on_answer(&mut self, from: ReplicaId, answer: ReadAnswer, now_ms: u64) {
         if self.voters.members().key(from).is_none() {
             return;
         }
         let reply = match answer.found {
-            Found::State(state) => PageReply::decode(&state.answer),
-            Found::Elsewhere { .. } | Found::NotReadOnly => None,
+            ReadOutcome::State(state) => PageReply::decode(&state.answer),
+            ReadOutcome::Elsewhere { .. } | ReadOutcome::NotReadOnly => None,
         };
         let Some(reply) = reply.filter(|reply| self.is_of_our_voters(reply)) else {
             return self.stop_awaiting(from, |round| round.has(answer.token), now_ms);
@@ -256,7 +262,7 @@ impl<T> PageReader<T> {
         for (number, result) in reply.results {
             let Some(read) = self.reads.get_mut(&number) else { continue };
             read.proof.add(from, reply.tip, result);
-            if let Stage::Asked(round) = &mut read.stage
+            if let PageReadStage::Asked(round) = &mut read.stage
                 && round.has(answer.token)
                 && round.stop_awaiting(from)
             {
@@ -285,15 +291,15 @@ impl<T> PageReader<T> {
             let Some(read) = self.reads.get_mut(&number) else { continue };
             match &read.stage {
                 _ if read.latest_ms <= now_ms => self.give_up(number),
-                Stage::Asked(round) => {
+                PageReadStage::Asked(round) => {
                     self.slow.extend(&round.awaited);
                     self.end_round(number, now_ms);
                 }
-                Stage::Paused { .. } => {
-                    read.stage = Stage::Gathered;
+                PageReadStage::Paused { .. } => {
+                    read.stage = PageReadStage::Gathered;
                     self.gathered.push(number);
                 }
-                Stage::Gathered => {}
+                PageReadStage::Gathered => {}
             }
         }
         self.gathered.retain(|number| self.reads.contains_key(number));
@@ -321,11 +327,11 @@ impl<T> PageReader<T> {
         reply.members == self.voters.members().digest() || mistake!("barrier-of-other-voters")
     }
 
-    fn due_ms(&self, read: &Read<T>) -> u64 {
+    fn due_ms(&self, read: &PageReadInFlight<T>) -> u64 {
         read.latest_ms.min(match &read.stage {
-            Stage::Gathered => u64::MAX,
-            Stage::Paused { until_ms } => *until_ms,
-            Stage::Asked(round) => {
+            PageReadStage::Gathered => u64::MAX,
+            PageReadStage::Paused { until_ms } => *until_ms,
+            PageReadStage::Asked(round) => {
                 // A long scan must not cost a block, nor be asked for again and again while it runs.
                 let quarters = if read.proof.query.may_take_long() { 8 } else { 1 };
                 let first_ms = self.voters.view_change_timeout_ms.div_ceil(4) * quarters;
@@ -349,7 +355,7 @@ impl<T> PageReader<T> {
         let token = self.voters.take_tokens(QUERIES_MAX);
         for (number, _) in &queries {
             let Some(read) = self.reads.get_mut(number) else { continue };
-            read.stage = Stage::Asked(Round {
+            read.stage = PageReadStage::Asked(Round {
                 token,
                 asked_ms: now_ms,
                 source,
@@ -371,7 +377,7 @@ impl<T> PageReader<T> {
     fn stop_awaiting(&mut self, voter: ReplicaId, rounds: impl Fn(&Round) -> bool, now_ms: u64) {
         let mut affected = Vec::new();
         for (number, read) in &mut self.reads {
-            if let Stage::Asked(round) = &mut read.stage
+            if let PageReadStage::Asked(round) = &mut read.stage
                 && rounds(round)
                 && round.stop_awaiting(voter)
             {
@@ -388,7 +394,7 @@ impl<T> PageReader<T> {
         if let Some(outcome) = read.proof.outcome() {
             return self.finish(number, outcome);
         }
-        let Stage::Asked(round) = &mut read.stage else { return };
+        let PageReadStage::Asked(round) = &mut read.stage else { return };
         let is_slow = |id: &ReplicaId| self.slow.contains(id);
         let own = self.voters.members().own();
         let has_enough = round.replies >= quorum
@@ -407,7 +413,9 @@ impl<T> PageReader<T> {
     fn end_round(&mut self, number: u64, now_ms: u64) {
         let until_ms = now_ms + self.voters.hedge_ms();
         let Some(read) = self.reads.get_mut(&number) else { return };
-        let Stage::Asked(round) = std::mem::replace(&mut read.stage, Stage::Gathered) else {
+        let PageReadStage::Asked(round) =
+            std::mem::replace(&mut read.stage, PageReadStage::Gathered)
+        else {
             return;
         };
         if read.proof.lacks_only_content() {
@@ -423,7 +431,7 @@ impl<T> PageReader<T> {
         } else if read.proof.freshness == Freshness::Linearizable && (is_last || !has_quorum) {
             self.give_up(number);
         } else if is_last {
-            read.stage = Stage::Paused { until_ms };
+            read.stage = PageReadStage::Paused { until_ms };
         } else {
             self.gathered.push(number);
         }

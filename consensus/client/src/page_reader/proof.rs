@@ -19,11 +19,11 @@ pub(super) struct PageProof {
     f_plus_one: usize,
     quorum: usize,
     own: OwnVoters,
-    tally: Tally<Claim>,
+    tally: Tally<PageClaim>,
 }
 
 /// What a voter says beside its page.
-struct Claim {
+struct PageClaim {
     /// The voter's tip in its first reply.
     first: Tip,
     /// Its tip in its latest reply.
@@ -60,7 +60,7 @@ impl PageProof {
             PageResult::Behind => (Coverage::Behind, None),
             PageResult::Dropped => (Coverage::Dropped, None),
         };
-        let mut vote = Vote::new(voter, Claim { first, latest: tip, coverage }, content);
+        let mut vote = Vote::new(voter, PageClaim { first, latest: tip, coverage }, content);
         if mistake!("pages-not-compared") {
             vote.digest = vote.digest.and(Some(Digest::ZERO));
         }
@@ -99,7 +99,7 @@ impl PageProof {
             return Some(CallError::FutureRevision { current });
         }
         // Once all correct voters have replied, either f+1 lack the changes or f+1 prove the page.
-        let lacks = |claim: &&Claim| claim.coverage == Coverage::Dropped;
+        let lacks = |claim: &&PageClaim| claim.coverage == Coverage::Dropped;
         let own_lack =
             self.own.are_demanded() && self.tally.own_claims(&self.own).all(|it| lacks(&it));
         let is_lost = (self.tally.claims().filter(lacks).count() >= self.f_plus_one || own_lack)
@@ -114,7 +114,7 @@ impl PageProof {
 
     /// Whether a voter is behind a revision that another one says it has.
     pub(super) fn awaits_catching_up(&self) -> bool {
-        let is_behind = |claim: &Claim| claim.coverage == Coverage::Behind;
+        let is_behind = |claim: &PageClaim| claim.coverage == Coverage::Behind;
         self.tally.claims().any(is_behind) && !self.tally.claims().all(is_behind)
     }
 
@@ -192,17 +192,17 @@ impl PageProof {
             (None, Freshness::Stale | Freshness::Decided) => Revision(1)..=Revision(u64::MAX),
         };
         let preferred = self.query.revision.unwrap_or(tip.revision);
-        let newest = self.tally.claims().filter_map(Claim::revisions).map(|valid| *valid.end());
+        let newest = self.tally.claims().filter_map(PageClaim::revisions).map(|valid| *valid.end());
         let revisions = [preferred].into_iter().chain(newest);
         revisions.filter(move |revision| wanted.contains(revision)).filter_map(move |revision| {
             let vouches =
-                |claim: &Claim| claim.revisions().is_some_and(|it| it.contains(&revision));
+                |claim: &PageClaim| claim.revisions().is_some_and(|it| it.contains(&revision));
             Some((revision, self.tally.agreed(self.f_plus_one, &self.own, vouches)?))
         })
     }
 }
 
-impl Claim {
+impl PageClaim {
     /// The revisions at which the voter vouches for its page.
     fn revisions(&self) -> Option<&RangeInclusive<Revision>> {
         match &self.coverage {

@@ -83,9 +83,10 @@ impl Client {
         }
         let results = vec![(queries[0].0, result)];
         let answer = PageReply { members: voters(4).digest(), tip, results }.encode();
-        let found = Found::State(State { height: tip.height, timestamp: Timestamp(0), answer });
+        let found =
+            ReadOutcome::State(State { height: tip.height, timestamp: Timestamp(0), answer });
         let token = self.questions.remove(&voter).unwrap().token;
-        self.reader.on_answer(ReplicaId(voter), Answer { token, found }, self.now_ms);
+        self.reader.on_answer(ReplicaId(voter), ReadAnswer { token, found }, self.now_ms);
         self.poll();
     }
 

@@ -18,8 +18,8 @@ use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};
 use conclave_protocol::epoch_chain::MemberKeys;
 use conclave_protocol::frames::read_batch::{ReadBatch, Results};
-use conclave_protocol::frames::read_wire::{Answer, Question};
-use conclave_protocol::outcome::{Found, State};
+use conclave_protocol::frames::read_wire::{Question, ReadAnswer};
+use conclave_protocol::outcome::{ReadOutcome, State};
 use conclave_protocol::response_time::ResponseTime;
 use conclave_protocol::types::{ReplicaId, Sequence};
 use conclave_protocol::wire::{self, FRAME_BYTES_MAX};
@@ -65,7 +65,7 @@ pub struct Agreed {
 pub struct QuorumReader<T> {
     voters: ReadVoters,
     /// Reads that are not sent yet.
-    gathered: VecDeque<Read<T>>,
+    gathered: VecDeque<QuorumReadInFlight<T>>,
     /// The batches in flight, by the token of their first read.
     rounds: BTreeMap<u64, Round<T>>,
     /// How long reads take. One that is overdue counts too, so the next gets twice as long: a dry run cannot be ordered instead.
@@ -73,7 +73,7 @@ pub struct QuorumReader<T> {
     events: VecDeque<ReadEvent<T>>,
 }
 
-struct Read<T> {
+struct QuorumReadInFlight<T> {
     /// `None` once the read has ended.
     caller: Option<T>,
     transaction: Vec<u8>,
@@ -84,7 +84,7 @@ struct Read<T> {
 
 /// A batch in flight.
 struct Round<T> {
-    reads: Vec<Read<T>>,
+    reads: Vec<QuorumReadInFlight<T>>,
     /// The earliest `latest_ms` of the reads.
     latest_ms: u64,
     asked: Vec<ReplicaId>,
@@ -139,7 +139,8 @@ impl<T> QuorumReader<T> {
         self.voters.set_members(members);
         let reads = std::mem::take(&mut self.rounds).into_values().flat_map(|round| round.reads);
         let open = reads.filter(|read| read.caller.is_some());
-        self.gathered.extend(open.map(|read| Read { tally: Tally::default(), ..read }));
+        self.gathered
+            .extend(open.map(|read| QuorumReadInFlight { tally: Tally::default(), ..read }));
     }
 
     /// Notes the state of the connection to a voter.
@@ -159,7 +160,7 @@ impl<T> QuorumReader<T> {
     /// `latest_ms` it is handed back to be ordered, even if it could never be sent.
     pub fn read(&mut self, caller: T, transaction: Vec<u8>, latest_ms: u64, now_ms: u64) {
         let (caller, tally) = (Some(caller), Tally::default());
-        self.gathered.push_back(Read { caller, transaction, latest_ms, tally });
+        self.gathered.push_back(QuorumReadInFlight { caller, transaction, latest_ms, tally });
         if self.gathered.len() >= BATCH_READS_MAX {
             self.flush(now_ms);
         }
@@ -181,7 +182,7 @@ impl<T> QuorumReader<T> {
     }
 
     /// Handles a reply of this authenticated replica.
-    pub fn on_answer(&mut self, from: ReplicaId, answer: Answer, now_ms: u64) {
+    pub fn on_answer(&mut self, from: ReplicaId, answer: ReadAnswer, now_ms: u64) {
         let Some((&token, _)) = self.rounds.range(..=answer.token).next_back() else { return };
         let Some(mut round) = self.rounds.remove(&token) else { return };
         let first = usize::try_from(answer.token - token).unwrap_or(usize::MAX);
@@ -297,7 +298,7 @@ impl<T> QuorumReader<T> {
             bytes <= BATCH_BYTES_MAX
         });
         let count = fitting.count().max(1);
-        let reads: Vec<Read<T>> = self.gathered.drain(..count).collect();
+        let reads: Vec<QuorumReadInFlight<T>> = self.gathered.drain(..count).collect();
         let mut round = Round {
             latest_ms: reads.iter().map(|read| read.latest_ms).min().unwrap_or(now_ms),
             reads,
@@ -386,7 +387,7 @@ impl<T> QuorumReader<T> {
         }
     }
 
-    fn give_up(&mut self, read: &mut Read<T>) {
+    fn give_up(&mut self, read: &mut QuorumReadInFlight<T>) {
         if let Some(caller) = read.caller.take() {
             self.prefer(&read.tally);
             self.events.push_back(ReadEvent::Order(caller));
@@ -412,8 +413,8 @@ impl<T> Round<T> {
 }
 
 /// The results in a reply; `None` if it is a refusal or malformed.
-fn decode(found: Found) -> Option<(State, Results)> {
-    let Found::State(state) = found else { return None };
+fn decode(found: ReadOutcome) -> Option<(State, Results)> {
+    let ReadOutcome::State(state) = found else { return None };
     let results = wire::decode(&state.answer, FRAME_BYTES_MAX).ok()?;
     Some((state, results))
 }

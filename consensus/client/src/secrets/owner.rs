@@ -9,7 +9,7 @@ use conclave_protocol::governance::Overview;
 use conclave_protocol::governance::extended::Denial;
 use conclave_protocol::governance::seals::{Recipient, Seal, Seals};
 use conclave_protocol::membership::ClientEntry;
-use conclave_protocol::sealing::{Cause, Draft, Keyring, SealError};
+use conclave_protocol::sealing::{Draft, Keyring, SealCause, SealError};
 use conclave_protocol::types::ClientId;
 use std::sync::Arc;
 
@@ -95,11 +95,11 @@ impl SealOwner {
         let is_successor =
             newest.is_some_and(|it| it.value.recipients().all(|it| it.owner != self.key));
         let mut secrets = keyring.secrets_to_write(prefix.as_bytes());
-        if is_successor && let Err(SealError { cause: Cause::NoKey(why), .. }) = &mut secrets {
+        if is_successor && let Err(SealError { cause: SealCause::NoKey(why), .. }) = &mut secrets {
             NEW_OWNER_LACKS_KEY.clone_into(why);
         }
         let (secrets, newest) =
-            secrets?.zip(newest).ok_or_else(|| Cause::Unproven.under(prefix))?;
+            secrets?.zip(newest).ok_or_else(|| SealCause::Unproven.under(prefix))?;
         Ok(Draft::after(self.cluster, &newest.value, secrets.to_vec()))
     }
 

@@ -12,7 +12,7 @@ use conclave_protocol::governance::{Governance, Organization, Overview};
 use conclave_protocol::kv::KeyValue;
 use conclave_protocol::kv::call::Revision;
 use conclave_protocol::membership::{ClientEntry, Role};
-use conclave_protocol::sealing::{Cause, Draft, Keyring, Outgoing, Readers, Withheld};
+use conclave_protocol::sealing::{Draft, Keyring, Outgoing, Readers, SealCause, Withheld};
 use conclave_protocol::types::{Epoch, Sequence};
 use std::sync::Arc;
 
@@ -198,7 +198,7 @@ fn an_owner_does_not_build_on_a_generation_that_has_lost_its_removal() {
     let draft = acme().next_draft(&keyring_after("acme", &first, &second), "deals/").unwrap();
     assert_eq!(keys(&draft), [("acme", 1)]);
     let refused = acme().next_draft(&keyring_after("acme", &second, &first), "deals/");
-    assert_eq!(refused.unwrap_err().cause, Cause::WentBack(first.fingerprint()));
+    assert_eq!(refused.unwrap_err().cause, SealCause::WentBack(first.fingerprint()));
 }
 
 #[test]
@@ -283,7 +283,7 @@ fn a_removed_recipient_reads_only_the_past_and_writes_nothing() {
         first.unwrap(&encryption_key("bank", 1), &CLUSTER).unwrap(),
     );
     assert!(!read(&bank, KEY, &envelope(&first)).1 && read(&bank, KEY, &envelope(&second)).1);
-    assert_eq!(bank.secrets_to_write(KEY).unwrap_err().cause, Cause::NoKey("no key".into()));
+    assert_eq!(bank.secrets_to_write(KEY).unwrap_err().cause, SealCause::NoKey("no key".into()));
 }
 
 #[test]
@@ -323,7 +323,7 @@ fn a_value_from_before_its_seal_is_never_shown_as_protected() {
 #[test]
 fn no_plain_value_is_sent_under_a_seal_even_after_the_ledger_has_lost_it() {
     let mut keyring = keyring("acme", &generation(None, ALL, 0));
-    let plain = Err(Withheld::Sealed(Cause::Plain.under("deals/")));
+    let plain = Err(Withheld::Sealed(SealCause::Plain.under("deals/")));
     assert_eq!(keyring.check_outgoing(Outgoing::Put(KEY, b"410"), None), plain);
     keyring.set_list(Seals::default());
     assert_eq!(keyring.check_outgoing(Outgoing::Put(KEY, b"410"), None), plain);
@@ -354,8 +354,8 @@ fn nothing_is_encrypted_for_an_expelled_organization() {
     let check =
         |expelled| keyring.check_recipients(KEY, &readers(&[expelled])).map_err(|it| it.cause);
     assert_eq!(check("rival"), Ok(()));
-    assert_eq!(check("acme"), Err(Cause::SealerExpelled("acme".into())));
-    assert!(matches!(check("bank"), Err(Cause::RecipientExpelled { .. })));
+    assert_eq!(check("acme"), Err(SealCause::SealerExpelled("acme".into())));
+    assert!(matches!(check("bank"), Err(SealCause::RecipientExpelled { .. })));
 }
 
 #[test]

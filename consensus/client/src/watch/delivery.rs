@@ -3,9 +3,9 @@
 //! A stream that is not read must neither hold up the others nor fill the memory. Its watches leave their feeds, and
 //! catch up from the replicas' history once it is read again.
 
-use super::{Action, Key, Stream, StreamId, Update, Watches, keys_in};
+use super::{Key, Stream, StreamId, Update, WatchAction, Watches, keys_in};
 use conclave_crypto::mistake;
-use conclave_protocol::frames::feed_wire::Change;
+use conclave_protocol::frames::feed_wire::FeedChange;
 use conclave_protocol::kv::call::{Event, Revision};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -51,7 +51,7 @@ impl Watches {
     }
 
     /// Delivers the confirmed changes of a feed, which are all that it has below `until`.
-    pub(super) fn deliver(&mut self, channel: u8, changes: Vec<Change>, until: Revision) {
+    pub(super) fn deliver(&mut self, channel: u8, changes: Vec<FeedChange>, until: Revision) {
         let before = self.feeds.get(&channel).map(|feed| feed.next);
         let mut changes = changes.into_iter().peekable();
         while let Some(revision) = changes.peek().map(|change| change.event.position().revision) {
@@ -124,7 +124,7 @@ impl Watches {
         delivered.into_iter().min().filter(covers).map(Revision::previous)
     }
 
-    fn share_out(&mut self, channel: u8, change: Change, shares: &mut BTreeMap<Key, Share>) {
+    fn share_out(&mut self, channel: u8, change: FeedChange, shares: &mut BTreeMap<Key, Share>) {
         let (bytes, revision) = (change.bytes(), change.event.position().revision);
         let event = Arc::new(change.event);
         let mut charged = None;
@@ -171,7 +171,7 @@ impl Watches {
         stream.latest = stream.latest.max(reached.unwrap_or_default());
         let bytes = UPDATE_BYTES + event_bytes;
         stream.unread_bytes += bytes;
-        self.out.actions.push_back(Action::Deliver { stream: id, update, bytes });
+        self.out.actions.push_back(WatchAction::Deliver { stream: id, update, bytes });
     }
 
     fn pause_if_full(&mut self, id: StreamId) {

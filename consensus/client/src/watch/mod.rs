@@ -21,7 +21,7 @@ mod tally;
 mod tests;
 mod types;
 
-use conclave_protocol::frames::feed_wire::{Report, Request};
+use conclave_protocol::frames::feed_wire::{FeedReport, Request};
 use conclave_protocol::kv::call::Revision;
 use conclave_protocol::own_voters::OwnVoters;
 use conclave_protocol::types::ReplicaId;
@@ -47,7 +47,7 @@ pub struct Barrier {
 
 /// An action that the caller of [`Watches`] carries out.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Action {
+pub enum WatchAction {
     /// Send this frame.
     Send(ReplicaId, Request),
     /// Take a barrier, and report its end to [`Watches::on_barrier`].
@@ -213,7 +213,7 @@ impl Watches {
     }
 
     /// Handles a replica's report.
-    pub fn on_report(&mut self, from: ReplicaId, report: Report, now_ms: u64) {
+    pub fn on_report(&mut self, from: ReplicaId, report: FeedReport, now_ms: u64) {
         self.now_ms = now_ms;
         let channel = report.feed.channel;
         let Some(feed) = self.feeds.get_mut(&channel) else { return };
@@ -257,7 +257,7 @@ impl Watches {
     }
 
     /// Returns the next action.
-    pub fn poll(&mut self) -> Option<Action> {
+    pub fn poll(&mut self) -> Option<WatchAction> {
         if std::mem::take(&mut self.rearrange) {
             self.place_waiting();
             self.answer_progress_requests();

@@ -4,7 +4,7 @@
 //! Without progress the client takes a barrier. If the store is ahead, it opens the feed again at all replicas, and if
 //! that does not help either and one of them lacks the history, the watches are compacted.
 
-use super::{Action, Barrier, Feed, Watches};
+use super::{Barrier, Feed, WatchAction, Watches};
 use conclave_crypto::mistake;
 use conclave_protocol::kv::call::Revision;
 
@@ -12,7 +12,7 @@ use conclave_protocol::kv::call::Revision;
 const DOUBLINGS_MAX: u32 = 3;
 
 impl Watches {
-    /// Handles the end of the barrier that [`Action::Barrier`] asked for; `None` if it failed.
+    /// Handles the end of the barrier that [`WatchAction::Barrier`] asked for; `None` if it failed.
     pub fn on_barrier(&mut self, barrier: Option<Barrier>, now_ms: u64) {
         (self.now_ms, self.barrier_in_flight) = (now_ms, false);
         self.newest = barrier.map_or(self.newest, |barrier| self.newest.max(barrier.revision));
@@ -41,7 +41,7 @@ impl Watches {
 
     pub(super) fn take_barrier(&mut self) {
         if !std::mem::replace(&mut self.barrier_in_flight, true) {
-            self.out.actions.push_back(Action::Barrier);
+            self.out.actions.push_back(WatchAction::Barrier);
         }
     }
 

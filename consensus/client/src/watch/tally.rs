@@ -4,11 +4,11 @@
 //! position. One of them is correct, so nothing is invented and nothing is skipped. If the client has own replicas, one of
 //! them has to be among the f+1.
 
-use super::Action;
+use super::WatchAction;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
 use conclave_protocol::frames::feed_wire::{
-    CREDIT_BYTES, Change, Demand, FeedId, Filter, Report, Request, start_of,
+    CREDIT_BYTES, FeedChange, FeedDemand, FeedId, FeedReport, Filter, Request, start_of,
 };
 use conclave_protocol::kv::call::{Position, Revision};
 use conclave_protocol::own_voters::OwnVoters;
@@ -37,7 +37,7 @@ pub(super) struct Outbox {
     pub(super) leader: Option<ReplicaId>,
     /// The highest revision for which a stream has requested progress.
     pub(super) probed: Revision,
-    pub(super) actions: VecDeque<Action>,
+    pub(super) actions: VecDeque<WatchAction>,
     next_serial: u64,
 }
 
@@ -48,16 +48,16 @@ pub(super) struct Tally {
     /// Everything before it is confirmed.
     cursor: Position,
     /// Confirmed changes that were not taken yet, because their revision may have more.
-    confirmed: Vec<Change>,
-    sources: BTreeMap<ReplicaId, Source>,
+    confirmed: Vec<FeedChange>,
+    sources: BTreeMap<ReplicaId, ReplicaFeed>,
 }
 
 /// The feed at one replica. It was opened at or before the cursor.
-struct Source {
+struct ReplicaFeed {
     feed: FeedId,
-    state: State,
+    state: ReplicaFeedState,
     /// The replica claims that these are all changes from the cursor to `until`.
-    changes: VecDeque<Change>,
+    changes: VecDeque<FeedChange>,
     until: Position,
     /// Bytes of changes since the opening: received, passed by the cursor, and acknowledged.
     received: u64,
@@ -66,7 +66,7 @@ struct Source {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
+enum ReplicaFeedState {
     Opening,
     Reporting,
     /// The replica lacks the changes at `until`.
@@ -76,8 +76,8 @@ enum State {
 }
 
 impl Outbox {
-    fn send(&mut self, to: ReplicaId, feed: FeedId, demand: Demand) {
-        self.actions.push_back(Action::Send(to, Request { feed, demand }));
+    fn send(&mut self, to: ReplicaId, feed: FeedId, demand: FeedDemand) {
+        self.actions.push_back(WatchAction::Send(to, Request { feed, demand }));
     }
 
     /// The leader, if its feed alone is enough.
@@ -99,7 +99,7 @@ impl Tally {
 
     pub(super) fn close(self, out: &mut Outbox) {
         for (id, source) in self.sources {
-            out.send(id, source.feed, Demand::Close);
+            out.send(id, source.feed, FeedDemand::Close);
         }
     }
 
@@ -109,12 +109,15 @@ impl Tally {
 
     /// Whether enough replicas have begun to report.
     pub(super) fn is_established(&self, needed: usize) -> bool {
-        self.sources.values().filter(|source| source.state == State::Reporting).count() >= needed
+        self.sources.values().filter(|source| source.state == ReplicaFeedState::Reporting).count()
+            >= needed
     }
 
     /// The number of replicas that lack the changes at the cursor.
     pub(super) fn lacking(&self) -> usize {
-        let lacks = |source: &&Source| source.state == State::Lacks && source.until == self.cursor;
+        let lacks = |source: &&ReplicaFeed| {
+            source.state == ReplicaFeedState::Lacks && source.until == self.cursor
+        };
         self.sources.values().filter(lacks).count()
     }
 
@@ -122,13 +125,13 @@ impl Tally {
     pub(super) fn open_at(&mut self, id: ReplicaId, out: &mut Outbox) {
         let feed = FeedId { channel: self.channel, serial: out.next_serial };
         out.next_serial += 1;
-        out.send(id, feed, Demand::Open { filter: self.filter.clone(), from: self.cursor });
+        out.send(id, feed, FeedDemand::Open { filter: self.filter.clone(), from: self.cursor });
         if out.probed >= self.cursor.revision {
-            out.send(id, feed, Demand::Probe(out.probed));
+            out.send(id, feed, FeedDemand::Probe(out.probed));
         }
-        let source = Source {
+        let source = ReplicaFeed {
             feed,
-            state: State::Opening,
+            state: ReplicaFeedState::Opening,
             changes: VecDeque::new(),
             until: self.cursor,
             received: 0,
@@ -148,7 +151,9 @@ impl Tally {
     /// the others are asked only if it fails.
     pub(super) fn complete(&mut self, out: &mut Outbox) {
         self.sources.retain(|id, _| out.replicas.connected.contains(id));
-        let works = |source: &Source| matches!(source.state, State::Opening | State::Reporting);
+        let works = |source: &ReplicaFeed| {
+            matches!(source.state, ReplicaFeedState::Opening | ReplicaFeedState::Reporting)
+        };
         if out.replicas.needed == 1 && self.sources.values().any(works) {
             return;
         }
@@ -163,21 +168,21 @@ impl Tally {
     pub(super) fn repair(&mut self, out: &mut Outbox) {
         let cursor = self.cursor;
         self.sources.retain(|_, source| match source.state {
-            State::Opening | State::Reporting => true,
-            State::Lacks => source.until >= cursor,
-            State::Broken => false,
+            ReplicaFeedState::Opening | ReplicaFeedState::Reporting => true,
+            ReplicaFeedState::Lacks => source.until >= cursor,
+            ReplicaFeedState::Broken => false,
         });
         self.complete(out);
     }
 
     pub(super) fn probe(&self, revision: Revision, out: &mut Outbox) {
         for (id, source) in &self.sources {
-            out.send(*id, source.feed, Demand::Probe(revision));
+            out.send(*id, source.feed, FeedDemand::Probe(revision));
         }
     }
 
     /// Counts a report, and moves the cursor as far as is proven.
-    pub(super) fn on_report(&mut self, id: ReplicaId, report: Report, out: &mut Outbox) {
+    pub(super) fn on_report(&mut self, id: ReplicaId, report: FeedReport, out: &mut Outbox) {
         let Some(source) = self.sources.get_mut(&id).filter(|it| it.feed == report.feed) else {
             return;
         };
@@ -188,7 +193,7 @@ impl Tally {
         for (id, source) in &mut self.sources {
             if source.passed - source.acknowledged >= CREDIT_BYTES / 4 {
                 source.acknowledged = source.passed;
-                out.send(*id, source.feed, Demand::Acknowledge(source.passed));
+                out.send(*id, source.feed, FeedDemand::Acknowledge(source.passed));
             }
         }
         if lacks {
@@ -197,7 +202,7 @@ impl Tally {
             self.sources.retain(|other, source| {
                 let stays = *other == id || Some(*other) == out.leader;
                 if !stays {
-                    out.send(*other, source.feed, Demand::Close);
+                    out.send(*other, source.feed, FeedDemand::Close);
                 }
                 stays
             });
@@ -205,8 +210,8 @@ impl Tally {
     }
 
     /// Takes the confirmed changes of the revisions that the cursor has left.
-    pub(super) fn take_whole_revisions(&mut self) -> Vec<Change> {
-        let is_whole = |change: &Change| {
+    pub(super) fn take_whole_revisions(&mut self) -> Vec<FeedChange> {
+        let is_whole = |change: &FeedChange| {
             change.event.position().revision < self.cursor.revision
                 || mistake!("watch-delivers-half-a-revision")
         };
@@ -226,7 +231,7 @@ impl Tally {
             for (id, source) in &mut self.sources {
                 if source.contradicts(change.as_ref(), cursor) {
                     source.abandon();
-                    out.actions.push_back(Action::Contradicted(*id));
+                    out.actions.push_back(WatchAction::Contradicted(*id));
                 }
                 source.pass(cursor);
             }
@@ -247,8 +252,8 @@ impl Tally {
     }
 
     /// The change that `needed` replicas name as the next one.
-    fn agreed_change(&self, needed: usize, own: &OwnVoters) -> Option<&Change> {
-        let names = |source: &Source, change: &Change| {
+    fn agreed_change(&self, needed: usize, own: &OwnVoters) -> Option<&FeedChange> {
+        let names = |source: &ReplicaFeed, change: &FeedChange| {
             source.changes.front() == Some(change)
                 || (mistake!("watch-confirms-a-later-change") && source.changes.contains(change))
         };
@@ -261,20 +266,21 @@ impl Tally {
 
     /// The furthest position beyond the cursor before which `needed` replicas know of no change.
     fn agreed_silence(&self, needed: usize, own: &OwnVoters) -> Option<Position> {
-        let mut silences: Vec<Position> = self.sources.values().map(Source::silent_until).collect();
+        let mut silences: Vec<Position> =
+            self.sources.values().map(ReplicaFeed::silent_until).collect();
         silences.sort_unstable();
         let mut until = silences.into_iter().nth_back(needed.checked_sub(1)?)?;
         if own.are_demanded() {
             let sources = own.ids().iter().filter_map(|id| self.sources.get(id));
-            until = until.min(sources.map(Source::silent_until).max()?);
+            until = until.min(sources.map(ReplicaFeed::silent_until).max()?);
         }
         (until > self.cursor).then_some(until)
     }
 }
 
-impl Source {
-    fn add(&mut self, report: Report) {
-        if matches!(self.state, State::Lacks | State::Broken) {
+impl ReplicaFeed {
+    fn add(&mut self, report: FeedReport) {
+        if matches!(self.state, ReplicaFeedState::Lacks | ReplicaFeedState::Broken) {
             return;
         }
         let follows = report.from == self.until || mistake!("lost-report-unnoticed");
@@ -292,11 +298,12 @@ impl Source {
             self.changes.push_back(change);
         }
         self.until = report.until;
-        self.state = if report.lacks { State::Lacks } else { State::Reporting };
+        self.state =
+            if report.lacks { ReplicaFeedState::Lacks } else { ReplicaFeedState::Reporting };
     }
 
     fn abandon(&mut self) {
-        self.state = State::Broken;
+        self.state = ReplicaFeedState::Broken;
         self.changes.clear();
         self.until = Position::default();
     }
@@ -314,7 +321,7 @@ impl Source {
     }
 
     /// Whether its claims differ from the proven fact that `change`, if any, is the only one before `cursor`.
-    fn contradicts(&self, change: Option<&Change>, cursor: Position) -> bool {
+    fn contradicts(&self, change: Option<&FeedChange>, cursor: Position) -> bool {
         let first = self.changes.front().filter(|first| first.event.position() < cursor);
         first != change && (first.is_some() || self.until >= cursor)
     }

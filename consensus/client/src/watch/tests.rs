@@ -1,7 +1,7 @@
 use super::*;
 use conclave_crypto::digest::Digest;
 use conclave_protocol::frames::feed_wire::{
-    CREDIT_BYTES, Change, Demand, FEEDS_MAX, FeedId, Filter, HEARTBEAT_MS, start_of,
+    CREDIT_BYTES, FEEDS_MAX, FeedChange, FeedDemand, FeedId, Filter, HEARTBEAT_MS, start_of,
 };
 use conclave_protocol::kv::call::{Entry, Event, EventKind, Position};
 
@@ -11,7 +11,7 @@ const STREAM: StreamId = StreamId(0);
 struct World {
     watches: Watches,
     now_ms: u64,
-    log: Vec<Change>,
+    log: Vec<FeedChange>,
     revision: u64,
     floor: u64,
     /// The open feeds with their cursors, by replica and channel.
@@ -28,11 +28,11 @@ fn replicas(count: u16, needed: usize, members: u8) -> Replicas {
     Replicas { members: Some(members), count: count.into(), needed, connected: connected.collect() }
 }
 
-fn change(revision: u64, index: u32, key: &str, value_bytes: usize) -> Change {
+fn change(revision: u64, index: u32, key: &str, value_bytes: usize) -> FeedChange {
     let (key, value) = (key.into(), vec![0; value_bytes]);
     let entry = Entry { key, value, mod_revision: Revision(revision), ..Entry::default() };
     let event = Event { index, kind: EventKind::Put, entry, previous: None };
-    Change { event, previous_omitted: false }
+    FeedChange { event, previous_omitted: false }
 }
 
 impl World {
@@ -74,26 +74,29 @@ impl World {
     fn carry_out(&mut self) {
         while let Some(action) = self.watches.poll() {
             match action {
-                Action::Send(to, Request { feed, demand: Demand::Open { filter, from } }) => {
+                WatchAction::Send(
+                    to,
+                    Request { feed, demand: FeedDemand::Open { filter, from } },
+                ) => {
                     assert!(feed.channel < FEEDS_MAX && filter.is_valid());
                     self.opened += 1;
                     self.feeds.insert((to.0, feed.channel), (feed, filter, from));
                 }
-                Action::Send(to, Request { feed, demand: Demand::Close }) => {
+                WatchAction::Send(to, Request { feed, demand: FeedDemand::Close }) => {
                     self.feeds.remove(&(to.0, feed.channel));
                 }
-                Action::Send(..) => {}
-                Action::Barrier => self.watches.on_barrier(Some(self.barrier()), self.now_ms),
-                Action::Deliver { stream, update, bytes } => {
+                WatchAction::Send(..) => {}
+                WatchAction::Barrier => self.watches.on_barrier(Some(self.barrier()), self.now_ms),
+                WatchAction::Deliver { stream, update, bytes } => {
                     self.updates.push((stream, update, bytes))
                 }
-                Action::Contradicted(id) => _ = self.contradicted.insert(id.0),
+                WatchAction::Contradicted(id) => _ = self.contradicted.insert(id.0),
             }
         }
     }
 
     /// A replica reports on each of its feeds up to a position, after `tamper` has seen the report.
-    fn report_until(&mut self, replica: u16, until: Position, tamper: impl Fn(&mut Report)) {
+    fn report_until(&mut self, replica: u16, until: Position, tamper: impl Fn(&mut FeedReport)) {
         for channel in 0..FEEDS_MAX {
             let Some((feed, filter, cursor)) = self.feeds.get_mut(&(replica, channel)) else {
                 continue;
@@ -101,18 +104,18 @@ impl World {
             let lacks = self.oldest.get(&replica).is_some_and(|it| cursor.revision.0 < *it);
             let (from, until) = (*cursor, if lacks { *cursor } else { until.max(*cursor) });
             *cursor = until;
-            let passes = |Change { event, .. }: &&Change| {
+            let passes = |FeedChange { event, .. }: &&FeedChange| {
                 (from..until).contains(&event.position()) && filter.contains(&event.entry.key)
             };
             let changes = self.log.iter().filter(passes).cloned().collect();
-            let mut report = Report { feed: *feed, from, changes, until, lacks };
+            let mut report = FeedReport { feed: *feed, from, changes, until, lacks };
             tamper(&mut report);
             self.watches.on_report(ReplicaId(replica), report, self.now_ms);
             self.carry_out();
         }
     }
 
-    fn lie(&mut self, replica: u16, tamper: impl Fn(&mut Report)) {
+    fn lie(&mut self, replica: u16, tamper: impl Fn(&mut FeedReport)) {
         self.report_until(replica, start_of(Revision(self.revision + 1)), tamper);
     }
 
@@ -154,7 +157,7 @@ fn all() -> WatchOptions {
 
 #[test]
 fn a_liar_and_one_correct_replica_confirm_nothing_that_the_liar_omits_invents_or_alters() {
-    let lies: [fn(&mut Report); 5] = [
+    let lies: [fn(&mut FeedReport); 5] = [
         |report| drop(report.changes.remove(0)),
         |report| report.changes.clear(),
         |report| report.changes.insert(1, change(2, 1, "invented", 1)),
@@ -190,7 +193,7 @@ fn a_revision_is_delivered_only_as_a_whole() {
 
 #[test]
 fn a_lost_report_or_an_exceeded_credit_voids_a_replicas_claims_until_its_feed_is_opened_again() {
-    let faults: [fn(&mut Report); 2] = [
+    let faults: [fn(&mut FeedReport); 2] = [
         |report| report.from.index = 1,
         |report| report.changes.extend((1..4).map(|it| change(2, it, "x", CREDIT_BYTES as usize))),
     ];

@@ -4,7 +4,7 @@
 //! epoch, a stable checkpoint, and whatever their engines add. It has to request large messages itself, see `fetching`. A
 //! replica that is far behind a stable checkpoint fetches the state instead, see `state_sync`.
 
-use super::message::{Report, Shared};
+use super::message::{ProgressReport, SharedMessage};
 use super::{Core, Hooks};
 use crate::engine::{Effect, To};
 use conclave_crypto::{mistake, reached};
@@ -20,7 +20,7 @@ const SERVED_PER_SECOND: usize = 32 << 20;
 /// A peer of this epoch that has just sent a STATUS, and may lack something.
 pub(crate) struct Laggard<'a> {
     pub(crate) id: ReplicaId,
-    pub(crate) report: &'a Report,
+    pub(crate) report: &'a ProgressReport,
     /// Whether it has just arrived, or has come no further since its last STATUS.
     pub(crate) stuck: bool,
     /// Whether it has just entered the epoch. It has refused whatever this replica sent it before, and writes would pause
@@ -30,7 +30,7 @@ pub(crate) struct Laggard<'a> {
 
 #[derive(Default)]
 pub(super) struct Peer {
-    pub(super) report: Option<Report>,
+    pub(super) report: Option<ProgressReport>,
     reported_ms: Option<u64>,
     served: ByteRate,
     /// The peer asked for decided batches above this one.
@@ -53,7 +53,7 @@ pub(super) struct CatchUp {
 
 impl CatchUp {
     /// The last STATUS of each peer, however old it is.
-    pub(super) fn reports(&self) -> impl Iterator<Item = (ReplicaId, &Report)> {
+    pub(super) fn reports(&self) -> impl Iterator<Item = (ReplicaId, &ProgressReport)> {
         self.peers.iter().filter_map(|(id, peer)| Some((*id, peer.report.as_ref()?)))
     }
 }
@@ -109,7 +109,7 @@ impl<E: Hooks> Core<E> {
 
     fn report_to(engine: &mut E, to: To) {
         let core = engine.core();
-        let mut report = Report {
+        let mut report = ProgressReport {
             epoch: core.epoch(),
             view: View(0),
             active: true,
@@ -119,7 +119,7 @@ impl<E: Hooks> Core<E> {
             changes: Vec::new(),
         };
         engine.describe_view(&mut report);
-        engine.core_mut().send_after(to, Shared::Status(report), 0);
+        engine.core_mut().send_after(to, SharedMessage::Status(report), 0);
     }
 
     /// Tells a peer that has just connected what it may have missed.
@@ -135,7 +135,7 @@ impl<E: Hooks> Core<E> {
         core.relay_consents(To::One(peer));
     }
 
-    pub(super) fn on_status(engine: &mut E, from: ReplicaId, report: &Report) {
+    pub(super) fn on_status(engine: &mut E, from: ReplicaId, report: &ProgressReport) {
         let core = engine.core_mut();
         let (epoch, now, pause_ms) = (core.epoch(), core.now_ms, core.stalled_ms() * 4 / 5);
         let peer = core.catch_up.peers.entry(from).or_default();
@@ -174,7 +174,7 @@ impl<E: Hooks> Core<E> {
         if peer.report.stable < self.low
             && let Some(stable) = self.checkpoints.stable.clone()
         {
-            self.send(To::One(peer.id), Shared::Stable(stable));
+            self.send(To::One(peer.id), SharedMessage::Stable(stable));
         }
         if peer.stuck && self.repeats_votes() {
             for message in self.own_checkpoints() {
@@ -193,7 +193,7 @@ impl<E: Hooks> Core<E> {
         }
         peer.sent_end = Some((epoch, now));
         if let Some(end) = self.epoch_ends.of(epoch).cloned() {
-            self.send(To::One(to), Shared::EpochEnd(end));
+            self.send(To::One(to), SharedMessage::EpochEnd(end));
         } else {
             reached!("the end of an epoch long past is taken from the ledger");
             self.out.push(Effect::SupplyEpochEnd { to, epoch });
@@ -223,7 +223,7 @@ impl<E: Hooks> Core<E> {
     }
 
     /// The last STATUS of this peer, if it sent one lately.
-    pub(crate) fn recent_report(&self, peer: ReplicaId) -> Option<&Report> {
+    pub(crate) fn recent_report(&self, peer: ReplicaId) -> Option<&ProgressReport> {
         self.catch_up.peers.get(&peer)?.report.as_ref().filter(|_| self.hears(peer))
     }
 

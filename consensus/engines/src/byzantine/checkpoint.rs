@@ -5,7 +5,7 @@
 //! its journal, is emitted only for a checkpoint that this replica's ledger holds too.
 
 use super::accusing::two_values;
-use super::message::Shared;
+use super::message::SharedMessage;
 use super::{Core, Hooks, record};
 use crate::early_checkpoints::idle_mark_pause_ms;
 use crate::engine::{Effect, Reject, To};
@@ -162,7 +162,7 @@ impl<E: Hooks> Core<E> {
         while let Some(checkpoint) = engine.core().next_to_sign() {
             let (core, height) = (engine.core_mut(), checkpoint.height);
             let vote = core.sign(CheckpointVote { checkpoint, replica: core.id });
-            core.send(To::Others, Shared::Checkpoint(vote.clone()));
+            core.send(To::Others, SharedMessage::Checkpoint(vote.clone()));
             core.checkpoints.keep(core.id, vote);
             Self::count_checkpoints(engine, height);
         }
@@ -361,10 +361,15 @@ impl<E: Hooks> Core<E> {
     }
 
     /// The newest CHECKPOINTs of this replica above h, for a peer that may need them to reach a quorum.
-    pub(super) fn own_checkpoints(&self) -> Vec<Shared> {
+    pub(super) fn own_checkpoints(&self) -> Vec<SharedMessage> {
         let id = self.id;
         let newest = self.checkpoints.votes.values().rev();
-        newest.filter_map(|votes| votes.get(&id)).take(4).cloned().map(Shared::Checkpoint).collect()
+        newest
+            .filter_map(|votes| votes.get(&id))
+            .take(4)
+            .cloned()
+            .map(SharedMessage::Checkpoint)
+            .collect()
     }
 
     /// The lowest checkpoint above the delivered batches that a correct peer has signed, and that is not stable.

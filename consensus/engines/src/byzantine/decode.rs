@@ -6,8 +6,8 @@
 //! clients' signatures are not checked: a correct replica verified them before it voted.
 
 use super::accusing::forged_proposal;
-use super::message::{Decided, Shared};
-use super::progress::{PastEpoch, Progress};
+use super::message::{Decided, SharedMessage};
+use super::progress::{PastEpoch, SharedProgress};
 use crate::engine::{DecodeContext, Reject};
 use crate::requests::FORWARD_ITEMS_MAX;
 use conclave_crypto::digest::Digest;
@@ -18,7 +18,7 @@ use conclave_protocol::configuration::Configuration;
 use conclave_protocol::limits::{self, REPLICAS_MAX};
 use conclave_protocol::membership::Membership;
 use conclave_protocol::message::{
-    Attestation, Batch, Change, Checkpoint, CheckpointCertificate, CheckpointVote, Configure,
+    Attestation, Batch, BatchChange, Checkpoint, CheckpointCertificate, CheckpointVote, Configure,
     EpochEnd, Rejoin, SignedRequest,
 };
 use conclave_protocol::quorum::Faults;
@@ -36,7 +36,7 @@ pub(crate) fn parse<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, R
     wire::decode(bytes, wire::FRAME_BYTES_MAX).map_err(|_| Reject::Malformed("encoding"))
 }
 
-/// Checks one message of one peer. The fields after `from` are those of [`Progress`].
+/// Checks one message of one peer. The fields after `from` are those of [`SharedProgress`].
 pub(crate) struct Decoder<'a, P> {
     pub(crate) context: &'a DecodeContext<P>,
     pub(crate) from: ReplicaId,
@@ -53,11 +53,11 @@ pub(crate) struct Decoder<'a, P> {
 impl<'a, P> Decoder<'a, P> {
     pub(crate) fn new(
         context: &'a DecodeContext<P>,
-        progress: &'a Progress,
+        progress: &'a SharedProgress,
         from: ReplicaId,
     ) -> Self {
-        let Progress { epoch, low, high, delivered, .. } = *progress;
-        let Progress { keys, configuration, earlier, checked_votes, .. } = progress;
+        let SharedProgress { epoch, low, high, delivered, .. } = *progress;
+        let SharedProgress { keys, configuration, earlier, checked_votes, .. } = progress;
         Self {
             context,
             from,
@@ -73,25 +73,25 @@ impl<'a, P> Decoder<'a, P> {
     }
 
     /// Checks a message of the shared layer.
-    pub(crate) fn shared(&self, message: &Shared) -> Result<(), Reject> {
+    pub(crate) fn shared(&self, message: &SharedMessage) -> Result<(), Reject> {
         if message.needs_a_vote() {
             self.key()?;
         }
         match message {
-            Shared::Checkpoint(vote) => self.checkpoint(vote),
-            Shared::Body { batch, .. } => check_batch_size(batch, self.configuration),
-            Shared::Consents(consents) => self.consents(consents),
-            Shared::Decided(message) => self.decided(message),
-            Shared::Stable(certificate) => self.stable(certificate),
-            Shared::EpochEnd(end) => self.epoch_end(end),
-            Shared::Rejoin(rejoin) => self.rejoin(rejoin, Some(self.from)),
-            Shared::Status(report) if report.changes.len() > REPLICAS_MAX => {
+            SharedMessage::Checkpoint(vote) => self.checkpoint(vote),
+            SharedMessage::Body { batch, .. } => check_batch_size(batch, self.configuration),
+            SharedMessage::Consents(consents) => self.consents(consents),
+            SharedMessage::Decided(message) => self.decided(message),
+            SharedMessage::Stable(certificate) => self.stable(certificate),
+            SharedMessage::EpochEnd(end) => self.epoch_end(end),
+            SharedMessage::Rejoin(rejoin) => self.rejoin(rejoin, Some(self.from)),
+            SharedMessage::Status(report) if report.changes.len() > REPLICAS_MAX => {
                 Err(Reject::Cap("senders of VIEW-CHANGEs"))
             }
-            Shared::Status(_)
-            | Shared::FetchBatch { .. }
-            | Shared::FetchDecided { .. }
-            | Shared::OwnVotesQuery { .. } => Ok(()),
+            SharedMessage::Status(_)
+            | SharedMessage::FetchBatch { .. }
+            | SharedMessage::FetchDecided { .. }
+            | SharedMessage::OwnVotesQuery { .. } => Ok(()),
         }
     }
 
@@ -178,9 +178,9 @@ impl<'a, P> Decoder<'a, P> {
                 return Err(Reject::Protocol("a change stands alone in a marked batch"));
             }
             match change {
-                Change::Rejoin(rejoin) => self.rejoin(rejoin, None)?,
-                Change::Version(switch) => self.switch(switch)?,
-                Change::Configure(configure) => self.configure(configure)?,
+                BatchChange::Rejoin(rejoin) => self.rejoin(rejoin, None)?,
+                BatchChange::Version(switch) => self.switch(switch)?,
+                BatchChange::Configure(configure) => self.configure(configure)?,
             }
         }
         self.bundles(batch)

@@ -5,7 +5,7 @@
 //! the one that it lost. It stays a rejoining replica in every other respect: it proposes and attests nothing, and journals no vote.
 
 use super::epoch::REJOIN_MS;
-use super::message::Shared;
+use super::message::SharedMessage;
 use super::{Core, Hooks, record};
 use crate::engine::To;
 use crate::lost_journals::{Awaited, EchoOrder, EchoRefusal, EchoState};
@@ -154,7 +154,7 @@ impl<E: Hooks> Core<E> {
         reached!("a CHECKPOINT is echoed");
         let height = checkpoint.height;
         let vote = core.sign(CheckpointVote { checkpoint, replica: core.id });
-        core.send_echo(Shared::Checkpoint(vote.clone()));
+        core.send_echo(SharedMessage::Checkpoint(vote.clone()));
         core.checkpoints.keep(core.id, vote);
         Self::count_checkpoints(engine, height);
     }

@@ -12,13 +12,13 @@
 //! journal gives up at that Rejoin, however intact it is.
 //!
 //! # The first primary after a Rejoin
-//! It is the member after the one whose Rejoin began the epoch, see `Change::next`. The ledger stores this choice and
+//! It is the member after the one whose Rejoin began the epoch, see `BatchChange::next`. The ledger stores this choice and
 //! the state root covers it, so replicas of all versions must compute it alike. The rule therefore holds even if that
 //! member lost its journal too. Two measures make up for this. Of several Rejoins the primary first proposes one after
 //! which a member leads that can vote. And a replica that knows that a primary cannot vote suspects it at once, see
 //! [`Core::cannot_lead`].
 
-use super::message::Shared;
+use super::message::SharedMessage;
 use super::progress::PastEpoch;
 use super::record::{self, Marker};
 use super::{Core, Hooks};
@@ -28,7 +28,7 @@ use conclave_crypto::keys::VerifyingKey;
 use conclave_crypto::signature::Signed;
 use conclave_crypto::{mistake, reached};
 use conclave_protocol::decision::Committed;
-use conclave_protocol::message::{Change, EpochEnd, NextEpoch, Rejoin};
+use conclave_protocol::message::{BatchChange, EpochEnd, NextEpoch, Rejoin};
 use conclave_protocol::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use conclave_protocol::wire;
 use std::collections::{BTreeMap, BTreeSet};
@@ -199,7 +199,7 @@ impl<E: Hooks> Core<E> {
 
     /// Whether another journal of this replica began the next epoch, and so may have voted since.
     fn is_superseded_at(&self, end: &EpochEnd) -> bool {
-        let Some(Change::Rejoin(rejoin)) = &end.batch.change else { return false };
+        let Some(BatchChange::Rejoin(rejoin)) = &end.batch.change else { return false };
         let Rejoin { replica, nonce, .. } = rejoin.value;
         let known = [self.epochs.marker.map(|it| it.nonce), self.epochs.unused_nonce];
         // An old disk may return after a rotation. The epoch's own key proves nothing, since a quorum could have invented it.
@@ -225,7 +225,7 @@ impl<E: Hooks> Core<E> {
         self.journal_epoch_start(record::epoch_end(end.header.epoch), bytes.clone());
         self.journal_epoch_start(record::EPOCH, bytes);
         self.claim_nonce(&end);
-        if let Some(Change::Rejoin(rejoin)) = &end.batch.change {
+        if let Some(BatchChange::Rejoin(rejoin)) = &end.batch.change {
             self.epochs.unable.remove(&rejoin.value.replica);
             self.epochs.asking.remove(&rejoin.value.replica);
         }
@@ -260,7 +260,7 @@ impl<E: Hooks> Core<E> {
     /// Lets this replica vote from here on if the epoch began by its own Rejoin, with its nonce.
     fn claim_nonce(&mut self, end: &EpochEnd) {
         let Some(marker) = &mut self.epochs.marker else { return };
-        let Some(Change::Rejoin(rejoin)) = &end.batch.change else { return };
+        let Some(BatchChange::Rejoin(rejoin)) = &end.batch.change else { return };
         if marker.since.is_none()
             && rejoin.value.replica == self.id
             && is_own_nonce(rejoin.value.nonce, marker.nonce)
@@ -318,7 +318,7 @@ impl<E: Hooks> Core<E> {
     /// The member whose Rejoin began the epoch in force.
     pub(crate) fn rejoiner(&self) -> Option<ReplicaId> {
         let change = self.epoch_ends.iter().last()?.batch.change.as_ref()?;
-        if let Change::Rejoin(rejoin) = change { Some(rejoin.value.replica) } else { None }
+        if let BatchChange::Rejoin(rejoin) = change { Some(rejoin.value.replica) } else { None }
     }
 
     /// The time of this replica's last Rejoin.
@@ -329,7 +329,7 @@ impl<E: Hooks> Core<E> {
     /// Whether this replica, as the leader, would order another change before this member's Rejoin.
     pub(crate) fn change_precedes_rejoin(&self, member: ReplicaId) -> bool {
         self.pending_change().is_some_and(
-            |change| !matches!(change, Change::Rejoin(it) if it.value.replica == member),
+            |change| !matches!(change, BatchChange::Rejoin(it) if it.value.replica == member),
         )
     }
 
@@ -357,7 +357,7 @@ impl<E: Hooks> Core<E> {
     /// The Rejoin that the primary proposes next: that of the replica whose last one is longest ago, so that a
     /// replica that asks in every epoch holds up no other. The member after it leads the next epoch; if that member
     /// asks to rejoin as well, its Rejoin goes first.
-    pub(super) fn pending_rejoin(&self) -> Option<Change> {
+    pub(super) fn pending_rejoin(&self) -> Option<BatchChange> {
         let asking = self.epochs.rejoins.keys().map(|it| (self.accepts_rejoin_from(*it), *it));
         // The ledger's time never goes back, and may be ahead of the clocks.
         let now = self.wall.max(self.epochs.ledger_time);
@@ -373,7 +373,7 @@ impl<E: Hooks> Core<E> {
             replica = next;
         }
         let pending = self.epochs.rejoins.get(&replica)?;
-        Some(Change::Rejoin(pending.rejoin.clone()))
+        Some(BatchChange::Rejoin(pending.rejoin.clone()))
     }
 
     fn member_after(&self, member: ReplicaId) -> Option<ReplicaId> {
@@ -404,7 +404,7 @@ impl<E: Hooks> Core<E> {
         }
         // A ledger that lags may still get the Rejoin that began this epoch. That block ends no epoch any more, and
         // would look like a refusal.
-        if let Some(Change::Rejoin(rejoin)) = &committed.batch.change {
+        if let Some(BatchChange::Rejoin(rejoin)) = &committed.batch.change {
             if committed.epoch == self.epoch() {
                 self.epochs.delivered = Some((committed.sequence, rejoin.value.replica));
             } else {
@@ -443,7 +443,7 @@ impl<E: Hooks> Core<E> {
         if due {
             self.epochs.asked_ms = Some(self.now_ms);
             let rejoin = Rejoin { epoch: self.epoch(), replica: self.id, nonce };
-            let message = Shared::Rejoin(self.sign(rejoin));
+            let message = SharedMessage::Rejoin(self.sign(rejoin));
             self.send_after(To::Others, message, 0);
         }
     }

@@ -3,8 +3,8 @@
 //! A replica asks for a batch by its digest, first the peers that voted for it. Decided batches come in runs from a peer's ledger, each
 //! with its commit certificate, usable in any view and at any height. The [`Fetcher`] decides whom to ask, and when.
 
-use super::fetcher::{Fetcher, Search, Standing, Timing};
-use super::message::{Decided, Report, Shared};
+use super::fetcher::{FetchStanding, Fetcher, Search, Timing};
+use super::message::{Decided, ProgressReport, SharedMessage};
 use super::{BODIES_AHEAD, Core, Hooks};
 use crate::engine::{Effect, Reject, To};
 use conclave_crypto::digest::Digest;
@@ -21,7 +21,7 @@ const SUPPLY_MS: u64 = 20;
 impl<E: Hooks> Core<E> {
     pub(super) fn tick_fetcher(engine: &mut E, step_ms: u64) {
         let core = engine.core();
-        let standing = Standing {
+        let standing = FetchStanding {
             sizes: core.sizes(),
             delivered: core.delivered,
             reported: core.reported_height(),
@@ -54,7 +54,7 @@ impl<E: Hooks> Core<E> {
         peers.sort_by_key(|peer| (is_gone(*peer), Some(*peer) == leader, !voters.contains(peer)));
         let (fetcher, timing) = self.timed_fetcher();
         if let Some(peer) = fetcher.ask_for_batch(timing, &peers, search) {
-            self.send_after(To::One(peer), Shared::FetchBatch { sequence, digest }, 0);
+            self.send_after(To::One(peer), SharedMessage::FetchBatch { sequence, digest }, 0);
         }
     }
 
@@ -73,7 +73,7 @@ impl<E: Hooks> Core<E> {
         let core = engine.core_mut();
         if let Some(batch) = batch {
             if core.may_serve(from, batch.bytes().len()) {
-                core.send_after(To::One(from), Shared::Body { sequence, batch }, 0);
+                core.send_after(To::One(from), SharedMessage::Body { sequence, batch }, 0);
             }
         } else if sequence.0 > 0 {
             core.on_fetch_decided(from, sequence.minus(1));
@@ -152,7 +152,7 @@ impl<E: Hooks> Core<E> {
         let interval = core.limits.checkpoint_interval;
         let lacks_certificate =
             is_empty && core.configuration.is_governed() && core.low.0 <= interval;
-        let promises = |report: &Report| {
+        let promises = |report: &ProgressReport| {
             (report.epoch == core.epoch() || report.epoch > core.epoch() && !is_empty)
                 && !(lacks_certificate && report.stable.0 > interval)
                 && report.executed > here
@@ -167,7 +167,7 @@ impl<E: Hooks> Core<E> {
 
     fn ask_decided(&mut self, from: ReplicaId, after: Sequence) {
         reached!("decided batches are asked for");
-        self.send_after(To::One(from), Shared::FetchDecided { after }, 0);
+        self.send_after(To::One(from), SharedMessage::FetchDecided { after }, 0);
     }
 
     pub(super) fn on_decided(engine: &mut E, from: ReplicaId, decided: &Decided) {

@@ -1,6 +1,6 @@
 //! The messages that every Byzantine engine sends beside its proposals and votes.
 //!
-//! Each engine has a message type of its own, which says how a [`Shared`] is numbered on the wire.
+//! Each engine has a message type of its own, which says how a [`SharedMessage`] is numbered on the wire.
 
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 /// How far a replica has come. Unsigned: nothing but its sender's word.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Report {
+pub struct ProgressReport {
     /// Its epoch.
     pub epoch: Epoch,
     /// The view it is in or changes to, or its round.
@@ -59,11 +59,11 @@ impl From<Committed> for Decided {
 
 /// A message of the shared layer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Shared {
+pub enum SharedMessage {
     /// OSDI'99 §4.3.
     Checkpoint(Signed<CheckpointVote>),
     /// How far the sender has come.
-    Status(Report),
+    Status(ProgressReport),
     /// Asks for a batch that votes name.
     FetchBatch {
         /// Its slot.
@@ -71,7 +71,7 @@ pub enum Shared {
         /// Its digest.
         digest: Digest,
     },
-    /// The reply to [`Shared::FetchBatch`].
+    /// The reply to [`SharedMessage::FetchBatch`].
     Body {
         /// Its slot.
         sequence: Sequence,
@@ -100,7 +100,7 @@ pub enum Shared {
     Consents(Vec<Signed<Consent>>),
 }
 
-impl Shared {
+impl SharedMessage {
     /// Whether the message may be so large that it would hold up votes.
     pub(crate) fn bulky(&self) -> bool {
         matches!(self, Self::Body { .. } | Self::Decided(_))
@@ -134,7 +134,7 @@ impl Shared {
     }
 }
 
-impl fmt::Display for Shared {
+impl fmt::Display for SharedMessage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Checkpoint(vote) => {
@@ -143,7 +143,7 @@ impl fmt::Display for Shared {
                 write!(f, "CHECKPOINT e{} n{} {root}", checkpoint.epoch, checkpoint.height)
             }
             Self::Status(report) => {
-                let Report { epoch, view, active, stable, decided, executed, .. } = report;
+                let ProgressReport { epoch, view, active, stable, decided, executed, .. } = report;
                 let mode = if *active { "" } else { " changing" };
                 write!(f, "STATUS e{epoch} v{view}{mode} h={stable} decided={decided}")?;
                 write!(f, " executed={executed}")

@@ -57,7 +57,7 @@ use self::echo::Echo;
 use self::epoch::Epochs;
 use self::fetcher::Fetcher;
 use self::learned_timeout::LearnedTimeout;
-use self::message::{Decided, Report, Shared};
+use self::message::{Decided, ProgressReport, SharedMessage};
 use self::probe::Probe;
 use self::switch::Switching;
 use crate::early_checkpoints::Marks;
@@ -90,7 +90,7 @@ pub(crate) use self::deliver::UNEXECUTED_MAX;
 pub(crate) use self::echo::{highest_credible, unanimous};
 pub(crate) use self::epoch::EpochStart;
 pub(crate) use self::fetcher::{Need, Search};
-pub use self::progress::{PastEpoch, Progress};
+pub use self::progress::{PastEpoch, SharedProgress};
 pub(crate) use self::record::epoch_end_record;
 pub use self::record::{initial_records, rejoin_marker, unused_nonce_record};
 pub(crate) use self::recovery::Journal;
@@ -106,7 +106,7 @@ pub(crate) const BODIES_AHEAD: u64 = 16;
 pub(crate) const DUE_ROUNDS_MAX: usize = 16;
 
 /// The part that an engine has in the work of its [`Core`]: first the core's questions, then its events.
-pub(crate) trait Hooks: Engine<Message: From<Shared>> + Sized {
+pub(crate) trait Hooks: Engine<Message: From<SharedMessage>> + Sized {
     /// The batches for which a request waits: its own, and the one before if only one can be in flight.
     const BATCHES_AWAITED: u64;
 
@@ -115,7 +115,7 @@ pub(crate) trait Hooks: Engine<Message: From<Shared>> + Sized {
     fn core_mut(&mut self) -> &mut Core<Self>;
 
     /// Fills in the fields of a STATUS that tell of views or rounds.
-    fn describe_view(&self, report: &mut Report);
+    fn describe_view(&self, report: &mut ProgressReport);
 
     /// The time at which a request or a change that arrives now begins to wait.
     fn request_clock(&self) -> u64 {
@@ -188,7 +188,7 @@ pub(crate) trait Hooks: Engine<Message: From<Shared>> + Sized {
     fn check_leader(&mut self) {}
 
     /// A peer of this epoch sent a STATUS, after the one in `before`.
-    fn on_report(&mut self, _peer: &Laggard<'_>, _before: Option<&Report>) {}
+    fn on_report(&mut self, _peer: &Laggard<'_>, _before: Option<&ProgressReport>) {}
 
     /// Sends a peer of this epoch the messages of agreement that it lacks. The core limits how often this is called.
     fn help(&mut self, peer: &Laggard<'_>);
@@ -277,26 +277,26 @@ pub(crate) struct Core<E: Hooks> {
 
 impl<E: Hooks> Core<E> {
     /// Handles a message of the shared layer.
-    pub(crate) fn on_message(engine: &mut E, from: ReplicaId, message: Shared) {
+    pub(crate) fn on_message(engine: &mut E, from: ReplicaId, message: SharedMessage) {
         let core = engine.core_mut();
         // The message may have been decoded in an epoch in which its sender still had a vote.
         if message.needs_a_vote() && !core.membership.contains(from) {
             return core.reject(from, Reject::Sender);
         }
         match message {
-            Shared::Checkpoint(vote) => Self::on_checkpoint(engine, from, vote),
-            Shared::Status(report) => Self::on_status(engine, from, &report),
-            Shared::FetchBatch { sequence, digest } => {
+            SharedMessage::Checkpoint(vote) => Self::on_checkpoint(engine, from, vote),
+            SharedMessage::Status(report) => Self::on_status(engine, from, &report),
+            SharedMessage::FetchBatch { sequence, digest } => {
                 Self::on_fetch_batch(engine, from, sequence, &digest);
             }
-            Shared::Body { sequence, batch } => Self::on_body(engine, from, sequence, batch),
-            Shared::FetchDecided { after } => core.on_fetch_decided(from, after),
-            Shared::Decided(decided) => Self::on_decided(engine, from, &decided),
-            Shared::Stable(certificate) => Self::on_stable(engine, from, certificate),
-            Shared::EpochEnd(end) => Self::on_epoch_end(engine, from, end),
-            Shared::Rejoin(rejoin) => Self::on_rejoin(engine, from, rejoin),
-            Shared::OwnVotesQuery { token } => Self::on_own_votes_query(engine, from, token),
-            Shared::Consents(consents) => Self::on_consents(engine, from, consents),
+            SharedMessage::Body { sequence, batch } => Self::on_body(engine, from, sequence, batch),
+            SharedMessage::FetchDecided { after } => core.on_fetch_decided(from, after),
+            SharedMessage::Decided(decided) => Self::on_decided(engine, from, &decided),
+            SharedMessage::Stable(certificate) => Self::on_stable(engine, from, certificate),
+            SharedMessage::EpochEnd(end) => Self::on_epoch_end(engine, from, end),
+            SharedMessage::Rejoin(rejoin) => Self::on_rejoin(engine, from, rejoin),
+            SharedMessage::OwnVotesQuery { token } => Self::on_own_votes_query(engine, from, token),
+            SharedMessage::Consents(consents) => Self::on_consents(engine, from, consents),
         }
     }
 
@@ -458,8 +458,8 @@ impl<E: Hooks> Core<E> {
     }
 
     /// The core's part of the state by which messages are decoded.
-    pub(crate) fn progress(&self) -> Progress {
-        Progress {
+    pub(crate) fn progress(&self) -> SharedProgress {
+        SharedProgress {
             keys: Arc::clone(&self.keys),
             configuration: Arc::clone(&self.configuration),
             epoch: self.epoch(),

@@ -12,7 +12,7 @@ use super::{BODIES_AHEAD, Core, Hooks};
 use conclave_crypto::{mistake, reached};
 use conclave_protocol::engine_status::ReplicaRole;
 use conclave_protocol::membership::{Member, Membership};
-use conclave_protocol::roster::{Roster, Stage};
+use conclave_protocol::roster::{LearnerStage, Roster};
 use conclave_protocol::types::ReplicaId;
 
 /// A replica that is no longer needed stays a peer for this long, so that it learns of that too. Milliseconds.
@@ -68,7 +68,8 @@ impl<E: Hooks> Core<E> {
 
     /// This replica's role. `voting` is the one that the engine gives it while it has a vote and its journal.
     pub(crate) fn role(&self, voting: ReplicaRole) -> ReplicaRole {
-        let observes = self.roster.learner(self.id).is_some_and(|it| it.stage == Stage::Observing);
+        let observes =
+            self.roster.learner(self.id).is_some_and(|it| it.stage == LearnerStage::Observing);
         match self.seats.own {
             Seat::Removed => ReplicaRole::Removed,
             Seat::Leaving => ReplicaRole::Observer,

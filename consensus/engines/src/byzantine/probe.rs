@@ -6,7 +6,7 @@
 //!
 //! A replica without a vote asks only when an epoch gives it one. Its journal may be a copy from before that epoch.
 
-use super::message::Shared;
+use super::message::SharedMessage;
 use super::{Core, Hooks};
 use crate::engine::{Effect, Reject, To};
 use conclave_crypto::digest::digest;
@@ -113,7 +113,7 @@ impl<E: Hooks> Core<E> {
             && !probe.answers.contains(&peer)
         {
             let token = probe.token;
-            self.send_after(To::One(peer), Shared::OwnVotesQuery { token }, 0);
+            self.send_after(To::One(peer), SharedMessage::OwnVotesQuery { token }, 0);
         }
     }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// How far the shared layer of a replica has come.
 #[derive(Debug, Clone, Default)]
-pub struct Progress {
+pub struct SharedProgress {
     /// Keys of the members, decompressed, by id.
     pub keys: Arc<Keys>,
     /// The version, limits and voters of the epoch in force.

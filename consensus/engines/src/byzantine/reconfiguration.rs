@@ -13,7 +13,7 @@ use super::{Core, Hooks};
 use conclave_crypto::{mistake, reached};
 use conclave_protocol::configuration::Configuration;
 use conclave_protocol::membership::Membership;
-use conclave_protocol::message::{Change, Configure, EpochEnd};
+use conclave_protocol::message::{BatchChange, Configure, EpochEnd};
 use conclave_protocol::roster::Roster;
 use conclave_protocol::statements::certificate::{self, CertificateError};
 use std::sync::Arc;
@@ -81,10 +81,11 @@ impl<E: Hooks> Core<E> {
 
     /// The change that is proposed next. Rejoins and other changes take turns, so that a liar can neither
     /// put off its removal by rejoining nor the Rejoin of another by moving.
-    pub(crate) fn pending_change(&self) -> Option<Change> {
-        let switch = || self.pending_switch().map(|(switch, _)| Change::Version(switch.clone()));
+    pub(crate) fn pending_change(&self) -> Option<BatchChange> {
+        let switch =
+            || self.pending_switch().map(|(switch, _)| BatchChange::Version(switch.clone()));
         let other =
-            || switch().or_else(|| self.pending_configure().cloned().map(Change::Configure));
+            || switch().or_else(|| self.pending_configure().cloned().map(BatchChange::Configure));
         if self.rejoiner().is_some() {
             other().or_else(|| self.pending_rejoin())
         } else {

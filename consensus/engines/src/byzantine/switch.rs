@@ -4,12 +4,12 @@
 //! the operator may still go back to a release without that version, which would take the record for damage. Such a replica
 //! halts only when the switch is decided, so no liar's claim can stop it.
 
-use super::message::Shared;
+use super::message::SharedMessage;
 use super::{Core, Hooks};
 use crate::engine::{Effect, Reject, To};
 use conclave_crypto::signature::Signed;
 use conclave_crypto::{mistake, reached};
-use conclave_protocol::message::{Batch, Change, EpochEnd};
+use conclave_protocol::message::{Batch, BatchChange, EpochEnd};
 use conclave_protocol::quorum::Faults;
 use conclave_protocol::types::ReplicaId;
 use conclave_protocol::version::{ClusterVersion, Consent, Consents, Switch};
@@ -139,7 +139,7 @@ impl<E: Hooks> Core<E> {
             self.switching.relayed_ms = self.now_ms;
         }
         if !consents.is_empty() && self.is_voter() {
-            self.send_after(to, Shared::Consents(consents), 0);
+            self.send_after(to, SharedMessage::Consents(consents), 0);
         }
     }
 
@@ -180,7 +180,7 @@ impl<E: Hooks> Core<E> {
     }
 
     fn unconsented(&self, batch: &Batch) -> Option<ClusterVersion> {
-        let Some(Change::Version(switch)) = &batch.change else { return None };
+        let Some(BatchChange::Version(switch)) = &batch.change else { return None };
         (!self.switching.has_consented(switch.version)).then_some(switch.version)
     }
 }

@@ -6,7 +6,7 @@
 use super::log::Instance;
 use super::message::Message;
 use super::{Pbft, rules};
-use crate::byzantine::message::Report;
+use crate::byzantine::message::ProgressReport;
 use crate::byzantine::{highest_credible, unanimous};
 use crate::engine::To;
 use conclave_crypto::{mistake, reached};
@@ -21,7 +21,7 @@ use std::sync::Arc;
 const LEAD_MAX: u64 = 1 << 20;
 
 /// The state of an echoing replica in an epoch in which it has signed its opening.
-pub(super) struct Opened {
+pub(super) struct OpenedEpoch {
     /// Its newest VIEW-CHANGE. It votes in no lower view, and in none that it leads.
     change: Arc<Sealed<ViewChange>>,
     suspects_due_ms: u64,
@@ -38,7 +38,7 @@ impl Pbft {
         if let Some(change) = next {
             let change = Arc::new(Sealed::new(self.core.sign(change)));
             self.core.send_echo(Message::ViewChange(Arc::clone(&change)));
-            self.changes.opened = Some(Opened { change, suspects_due_ms: 0 });
+            self.changes.opened = Some(OpenedEpoch { change, suspects_due_ms: 0 });
         }
         self.echo_suspicions(&survivors);
     }
@@ -167,8 +167,8 @@ impl Pbft {
     }
 
     /// Sends the newest VIEW-CHANGE again to a peer that may lack it, since a survivor forgets it when it restarts.
-    pub(super) fn resend_echo(&mut self, to: ReplicaId, report: &Report) {
-        let Some(Opened { change, .. }) = &self.changes.opened else { return };
+    pub(super) fn resend_echo(&mut self, to: ReplicaId, report: &ProgressReport) {
+        let Some(OpenedEpoch { change, .. }) = &self.changes.opened else { return };
         let (view, is_known) =
             (change.value().view, report.active || report.changes.contains(&self.id()));
         if self.core.repeats_votes() && (report.view < view || (report.view == view && !is_known)) {

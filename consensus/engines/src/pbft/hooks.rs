@@ -3,7 +3,7 @@
 use super::message::Message;
 use super::view_change::ViewChanges;
 use super::{BODIES_BEHIND, Pbft, RESERVE_AHEAD, record};
-use crate::byzantine::message::{Decided, Report};
+use crate::byzantine::message::{Decided, ProgressReport};
 use crate::byzantine::{BODIES_AHEAD, Core, EpochStart, Hooks, Laggard, Need};
 use crate::checkpoint_lag::CheckpointLag;
 use crate::requests::Pace;
@@ -27,7 +27,7 @@ impl Hooks for Pbft {
         &mut self.core
     }
 
-    fn describe_view(&self, report: &mut Report) {
+    fn describe_view(&self, report: &mut ProgressReport) {
         report.view = self.view;
         report.active = self.active;
         if !self.active {
@@ -177,11 +177,11 @@ impl Hooks for Pbft {
         self.suspect();
     }
 
-    fn on_report(&mut self, peer: &Laggard<'_>, before: Option<&Report>) {
+    fn on_report(&mut self, peer: &Laggard<'_>, before: Option<&ProgressReport>) {
         if peer.arrives {
             self.forward_again_to(peer.id);
         }
-        let entered = |before: &Report| !before.active || before.view != peer.report.view;
+        let entered = |before: &ProgressReport| !before.active || before.view != peer.report.view;
         if peer.report.active && before.is_none_or(entered) {
             // The peer sent its SUSPECT while its change to this view was late, and has entered the view since.
             self.suspicion.forget_peer(peer.id, peer.report.view);

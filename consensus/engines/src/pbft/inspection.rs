@@ -3,7 +3,7 @@
 use super::{Pbft, record};
 use crate::byzantine::{Journal, RecoverError};
 use crate::engine::JournalKey;
-use crate::journaled::{Journaled, JournaledBatch, Standing};
+use crate::journaled::{BatchStanding, Journaled, JournaledBatch};
 use conclave_protocol::decision::Committed;
 use conclave_protocol::statements::certificate::{CommitCertificate, Statement};
 use conclave_protocol::statements::prepared::PreparedCertificate;
@@ -34,10 +34,10 @@ impl Pbft {
             };
             let (mark, prepared) = (record::mark(sequence), record::prepared(sequence));
             if let Some(CommitCertificate { statement, .. }) = journal.read(mark)? {
-                add(mark, statement, Standing::Decided);
+                add(mark, statement, BatchStanding::Decided);
             }
             if let Some(PreparedCertificate { statement, .. }) = journal.read(prepared)? {
-                add(prepared, statement, Standing::Accepted(statement.view));
+                add(prepared, statement, BatchStanding::Accepted(statement.view));
             }
         }
         journal.inspected(batches)

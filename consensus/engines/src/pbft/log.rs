@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 /// How far this replica has checked the client signatures in its view's proposal for a slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) enum Check {
+pub(super) enum SignatureCheck {
     /// The signatures are valid, or the proposal did not come in a PRE-PREPARE of this view.
     #[default]
     Done,
@@ -36,7 +36,7 @@ pub(super) struct Instance {
     /// When this replica, as the primary, proposed the batch.
     pub(super) proposed_ms: Option<u64>,
     /// How far the clients' signatures in the proposal are checked.
-    pub(super) check: Check,
+    pub(super) check: SignatureCheck,
     /// PREPAREs of the current view.
     pub(super) prepares: Votes,
     /// COMMITs of the current view.
@@ -124,7 +124,7 @@ impl Instance {
         self.kept = self.proposed().or(self.kept);
         self.proposal = None;
         self.proposed_ms = None;
-        self.check = Check::Done;
+        self.check = SignatureCheck::Done;
         self.forget_votes();
         self.drop_unnamed();
     }

@@ -3,7 +3,7 @@
 //! A frame is the canonical encoding of [`Message`]: a u32 that names the variant, then its
 //! fields. Votes are 124 bytes. Only `decode` makes messages out of a peer's bytes.
 
-use crate::byzantine::message::Shared;
+use crate::byzantine::message::SharedMessage;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
 use conclave_protocol::in_flight::Payload;
@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
 
-use crate::byzantine::message::{Decided, Report};
+use crate::byzantine::message::{Decided, ProgressReport};
 use conclave_protocol::statements::certificate::Vote;
 use conclave_protocol::statements::view_change::{NewView, Sealed, ViewChange};
 
@@ -81,7 +81,7 @@ pub enum Message {
         view: View,
     },
     /// How far the sender has come.
-    Status(Report),
+    Status(ProgressReport),
     /// Requests of the sender's clients, for the primary.
     Forward(Vec<Arc<SignedRequest>>),
     /// Asks for a batch that votes name.
@@ -148,20 +148,20 @@ macro_rules! shared_message {
 }
 pub(super) use shared_message;
 
-impl From<Shared> for Message {
-    fn from(shared: Shared) -> Self {
+impl From<SharedMessage> for Message {
+    fn from(shared: SharedMessage) -> Self {
         match shared {
-            Shared::Checkpoint(vote) => Self::Checkpoint(vote),
-            Shared::Status(report) => Self::Status(report),
-            Shared::FetchBatch { sequence, digest } => Self::FetchBatch { sequence, digest },
-            Shared::Body { sequence, batch } => Self::Body { sequence, batch },
-            Shared::FetchDecided { after } => Self::FetchDecided { after },
-            Shared::Decided(decided) => Self::Decided(decided),
-            Shared::Stable(certificate) => Self::Stable(certificate),
-            Shared::EpochEnd(end) => Self::EpochEnd(end),
-            Shared::Rejoin(rejoin) => Self::Rejoin(rejoin),
-            Shared::OwnVotesQuery { token } => Self::OwnVotesQuery { token },
-            Shared::Consents(consents) => Self::Consents(consents),
+            SharedMessage::Checkpoint(vote) => Self::Checkpoint(vote),
+            SharedMessage::Status(report) => Self::Status(report),
+            SharedMessage::FetchBatch { sequence, digest } => Self::FetchBatch { sequence, digest },
+            SharedMessage::Body { sequence, batch } => Self::Body { sequence, batch },
+            SharedMessage::FetchDecided { after } => Self::FetchDecided { after },
+            SharedMessage::Decided(decided) => Self::Decided(decided),
+            SharedMessage::Stable(certificate) => Self::Stable(certificate),
+            SharedMessage::EpochEnd(end) => Self::EpochEnd(end),
+            SharedMessage::Rejoin(rejoin) => Self::Rejoin(rejoin),
+            SharedMessage::OwnVotesQuery { token } => Self::OwnVotesQuery { token },
+            SharedMessage::Consents(consents) => Self::Consents(consents),
         }
     }
 }
@@ -169,23 +169,23 @@ impl From<Shared> for Message {
 impl Message {
     /// This message as the shared layer knows it, if it belongs there.
     #[must_use]
-    pub fn shared(&self) -> Option<Shared> {
+    pub fn shared(&self) -> Option<SharedMessage> {
         Some(match self {
-            Self::Checkpoint(vote) => Shared::Checkpoint(vote.clone()),
-            Self::Status(report) => Shared::Status(report.clone()),
+            Self::Checkpoint(vote) => SharedMessage::Checkpoint(vote.clone()),
+            Self::Status(report) => SharedMessage::Status(report.clone()),
             Self::FetchBatch { sequence, digest } => {
-                Shared::FetchBatch { sequence: *sequence, digest: *digest }
+                SharedMessage::FetchBatch { sequence: *sequence, digest: *digest }
             }
             Self::Body { sequence, batch } => {
-                Shared::Body { sequence: *sequence, batch: Arc::clone(batch) }
+                SharedMessage::Body { sequence: *sequence, batch: Arc::clone(batch) }
             }
-            Self::FetchDecided { after } => Shared::FetchDecided { after: *after },
-            Self::Decided(decided) => Shared::Decided(Arc::clone(decided)),
-            Self::Stable(certificate) => Shared::Stable(Arc::clone(certificate)),
-            Self::EpochEnd(end) => Shared::EpochEnd(Arc::clone(end)),
-            Self::Rejoin(rejoin) => Shared::Rejoin(rejoin.clone()),
-            Self::OwnVotesQuery { token } => Shared::OwnVotesQuery { token: *token },
-            Self::Consents(consents) => Shared::Consents(consents.clone()),
+            Self::FetchDecided { after } => SharedMessage::FetchDecided { after: *after },
+            Self::Decided(decided) => SharedMessage::Decided(Arc::clone(decided)),
+            Self::Stable(certificate) => SharedMessage::Stable(Arc::clone(certificate)),
+            Self::EpochEnd(end) => SharedMessage::EpochEnd(Arc::clone(end)),
+            Self::Rejoin(rejoin) => SharedMessage::Rejoin(rejoin.clone()),
+            Self::OwnVotesQuery { token } => SharedMessage::OwnVotesQuery { token: *token },
+            Self::Consents(consents) => SharedMessage::Consents(consents.clone()),
             Self::PrePrepare(_)
             | Self::Prepare(_)
             | Self::Commit(_)

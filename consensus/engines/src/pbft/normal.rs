@@ -4,7 +4,7 @@
 //! load. A vote at n needs a durable reservation that reaches n; COMMIT also
 //! needs the batch and its prepared certificate durable, which is the one sync of a request.
 
-use super::log::{self, Check, Instance};
+use super::log::{self, Instance, SignatureCheck};
 use super::message::{Message, PrePrepare};
 use super::{Pbft, RESERVE_AHEAD, null_batch, record, rules};
 use crate::byzantine::accusing::two_votes;
@@ -475,7 +475,7 @@ impl Pbft {
         let Some(proposal) = instance.proposal else { return };
         let digest = proposal.statement.digest;
         let stored = instance.body(&digest).is_some() || instance.journaled == Some(digest);
-        if instance.check == Check::Failed
+        if instance.check == SignatureCheck::Failed
             || instance.prepared_in(view)
             || log::count(&instance.prepares, &digest) < needed
             || !stored

@@ -10,12 +10,12 @@
 
 use super::Pbft;
 use conclave_crypto::mistake;
-use conclave_protocol::message::{Batch, Change};
+use conclave_protocol::message::{Batch, BatchChange};
 use conclave_protocol::types::ReplicaId;
 
 impl Pbft {
     /// The change that the primary proposes next.
-    pub(super) fn change_in_turn(&self) -> Option<Change> {
+    pub(super) fn change_in_turn(&self) -> Option<BatchChange> {
         let change = self.core.pending_change()?;
         let gives_way = self.rejoins_again(&change).is_some() && self.left_waiting_ms().is_some();
         (!gives_way).then_some(change)
@@ -37,8 +37,8 @@ impl Pbft {
     }
 
     /// The member that rejoins by this change, unless it does so for the first time.
-    fn rejoins_again(&self, change: &Change) -> Option<ReplicaId> {
-        let Change::Rejoin(rejoin) = change else { return None };
+    fn rejoins_again(&self, change: &BatchChange) -> Option<ReplicaId> {
+        let BatchChange::Rejoin(rejoin) = change else { return None };
         self.core.last_rejoin(rejoin.value.replica).map(|_| rejoin.value.replica)
     }
 

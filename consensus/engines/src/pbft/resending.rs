@@ -3,7 +3,7 @@
 
 use super::message::{Message, PrePrepare};
 use super::{Pbft, rules};
-use crate::byzantine::message::Report;
+use crate::byzantine::message::ProgressReport;
 use crate::byzantine::{BODIES_AHEAD, Core};
 use crate::engine::To;
 use conclave_crypto::digest::Digest;
@@ -36,7 +36,7 @@ impl Pbft {
 
     /// Helps a peer that has not entered this replica's view: sends it the latest NEW-VIEW or, while this replica
     /// itself changes views, its VIEW-CHANGE.
-    pub(super) fn help_with_view(&mut self, from: ReplicaId, report: &Report) {
+    pub(super) fn help_with_view(&mut self, from: ReplicaId, report: &ProgressReport) {
         let behind = report.view < self.view || (report.view == self.view && !report.active);
         if !rules::is_helped_out(behind) {
             return;
@@ -57,7 +57,12 @@ impl Pbft {
     /// Sends a stuck peer this replica's votes of this view again, at the sequences that the peer lacks. A proposal is resent
     /// only if it is at least `patience_ms` old. A large proposal is not resent to a peer that has already prepared it and is
     /// only waiting for slower replicas, nor once it is decided: the peer then fetches it at its own pace.
-    pub(super) fn resend_votes(&mut self, to: ReplicaId, report: &Report, patience_ms: u64) {
+    pub(super) fn resend_votes(
+        &mut self,
+        to: ReplicaId,
+        report: &ProgressReport,
+        patience_ms: u64,
+    ) {
         if !self.core.repeats_votes() {
             return;
         }

@@ -4,7 +4,7 @@
 //! second signed statement for one view. Of each sender the one for the highest view is kept.
 
 use super::Pbft;
-use super::echo::Opened;
+use super::echo::OpenedEpoch;
 use super::message::Message;
 use super::new_view::PendingNewView;
 use super::progress::Changes;
@@ -34,7 +34,7 @@ pub(super) struct ViewChanges {
     /// VIEW-CHANGE which nobody has holds up only what the same peer sends.
     pub(super) pending: BTreeMap<ReplicaId, PendingNewView>,
     /// Set once this replica echoes the survivors in this epoch.
-    pub(super) opened: Option<Opened>,
+    pub(super) opened: Option<OpenedEpoch>,
     /// View changes since the start, without hand-overs.
     pub(super) count: u64,
 }

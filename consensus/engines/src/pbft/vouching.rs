@@ -18,7 +18,7 @@
 //! and a replica that is down costs it once.
 
 use super::Pbft;
-use super::log::{self, Check};
+use super::log::{self, SignatureCheck};
 use super::message::PrePrepare;
 use super::progress::Progress;
 use crate::byzantine::accusing::forged_proposal;
@@ -66,20 +66,20 @@ fn checkers(
 
 impl Pbft {
     /// How far the signatures in a PRE-PREPARE are checked when it arrives.
-    pub(super) fn check_of(&self, unchecked: bool) -> Check {
+    pub(super) fn check_of(&self, unchecked: bool) -> SignatureCheck {
         let until_ms = self.core.now_ms + self.core.base_timeout_ms() / VOUCH_TIMEOUT_DIVISOR;
-        if unchecked { Check::Left { until_ms } } else { Check::Done }
+        if unchecked { SignatureCheck::Left { until_ms } } else { SignatureCheck::Done }
     }
 
     /// Whether the proposal's requests are known to be their clients': from this replica's own
     /// check, or because f+1 others voted for it, the primary among them.
     pub(super) fn vouched(&self, instance: &log::Instance, digest: &Digest) -> bool {
         match instance.check {
-            Check::Done => true,
-            Check::Left { .. } | Check::Asked => {
+            SignatureCheck::Done => true,
+            SignatureCheck::Left { .. } | SignatureCheck::Asked => {
                 log::count(&instance.prepares, digest) >= self.vouchers_needed()
             }
-            Check::Failed => false,
+            SignatureCheck::Failed => false,
         }
     }
 
@@ -89,14 +89,14 @@ impl Pbft {
         let (now, id, decided_through) = (self.core.now_ms, self.id(), self.decided_through);
         let mut late = Vec::new();
         for (sequence, instance) in &mut self.log {
-            let Check::Left { until_ms } = instance.check else { continue };
+            let SignatureCheck::Left { until_ms } = instance.check else { continue };
             reached!("a batch is left to others to check");
             if instance.decided.is_some() || instance.prepares.contains_key(&id) {
-                instance.check = Check::Done;
+                instance.check = SignatureCheck::Done;
             } else if now >= until_ms
                 && let Some(batch) = instance.proposed_body().map(Arc::clone)
             {
-                instance.check = Check::Asked;
+                instance.check = SignatureCheck::Asked;
                 self.core.out.push(Effect::Check(batch));
                 let proposed = instance.proposed();
                 let silent = |checker: &ReplicaId| {
@@ -121,18 +121,19 @@ impl Pbft {
 
     /// Takes the answer to [`Effect::Check`]. An answer that comes after its view was left changes nothing.
     pub(super) fn on_checked(&mut self, batch: &Digest, valid: bool) {
-        let asked = |it: &log::Instance| it.check == Check::Asked && it.proposed() == Some(*batch);
+        let asked =
+            |it: &log::Instance| it.check == SignatureCheck::Asked && it.proposed() == Some(*batch);
         let slots: Vec<_> =
             self.log.iter().filter(|(_, it)| asked(it)).map(|(sequence, _)| *sequence).collect();
         let leader = self.primary();
         for sequence in slots {
             let Some(instance) = self.log.get_mut(&sequence) else { continue };
             if valid {
-                instance.check = Check::Done;
+                instance.check = SignatureCheck::Done;
                 self.advance(sequence);
                 continue;
             }
-            instance.check = Check::Failed;
+            instance.check = SignatureCheck::Failed;
             if let (Some(proposal), Some(body)) = (instance.proposal, instance.proposed_body()) {
                 let evidence = forged_proposal(leader, &proposal, body);
                 self.core.accuse(evidence);

@@ -13,7 +13,7 @@ use super::rules::{
 use super::{Raft, Role};
 use conclave_crypto::reached;
 use conclave_protocol::membership::Member;
-use conclave_protocol::message::{Batch, Change, Configure};
+use conclave_protocol::message::{Batch, BatchChange, Configure};
 use conclave_protocol::quorum::Faults;
 use conclave_protocol::types::{ReplicaId, Timestamp};
 use conclave_protocol::version::Switch;
@@ -24,7 +24,7 @@ use std::sync::Arc;
 const HAND_OVER_AGAIN_TIMEOUTS: u64 = 8;
 
 /// The next thing that a leader does for a change.
-enum Step<'a> {
+enum LeaderStep<'a> {
     Switch(&'a Switch),
     Configure(&'a Configure),
     /// The change has to be ordered by one of these voters.
@@ -37,14 +37,18 @@ impl Raft {
         let Role::Leader(leadership) = &self.role else { return false };
         let Some(step) = self.next_step(leadership) else { return false };
         let (timestamp, change) = match step {
-            Step::HandOver(successors) => {
+            LeaderStep::HandOver(successors) => {
                 self.hand_over_for_change(&successors);
                 return false;
             }
-            Step::Switch(_) | Step::Configure(_) if !self.has_executed_its_log() => return true,
-            Step::Switch(switch) => (self.wall, Change::Version(switch.clone())),
+            LeaderStep::Switch(_) | LeaderStep::Configure(_) if !self.has_executed_its_log() => {
+                return true;
+            }
+            LeaderStep::Switch(switch) => (self.wall, BatchChange::Version(switch.clone())),
             // The block takes its parent's time, so nothing expires between the ledger's offer and the change.
-            Step::Configure(configure) => (Timestamp(0), Change::Configure(configure.clone())),
+            LeaderStep::Configure(configure) => {
+                (Timestamp(0), BatchChange::Configure(configure.clone()))
+            }
         };
         self.append_batch(Arc::new(Batch::new(timestamp, false, Some(change), Vec::new())));
         // Fewer voters may have to confirm the reads that wait.
@@ -52,7 +56,7 @@ impl Raft {
         false
     }
 
-    fn next_step<'a>(&'a self, leadership: &Leadership) -> Option<Step<'a>> {
+    fn next_step<'a>(&'a self, leadership: &Leadership) -> Option<LeaderStep<'a>> {
         let next_epoch = self.epochs.deciding(self.log.last().index.next());
         if leadership.transfer.is_some() || self.roster.epoch != next_epoch {
             return None;
@@ -62,19 +66,25 @@ impl Raft {
         let pending = self.roster.pending.chunk_by(|one, next| one.pending == next.pending);
         let ways = pending.filter_map(|ways| self.choose(leadership, ways));
         let mut steps = switch.chain(ways.filter_map(|it| self.configure_step(leadership, it)));
-        steps.find(|it| !matches!(it, Step::HandOver(_)) || self.now_ms >= leadership.hand_over_ms)
+        steps.find(|it| {
+            !matches!(it, LeaderStep::HandOver(_)) || self.now_ms >= leadership.hand_over_ms
+        })
     }
 
     /// Voters without their consent do not acknowledge a switch, so the others must be a majority that is heard.
-    fn switch_step<'a>(&self, leadership: &Leadership, switch: &'a Switch) -> Option<Step<'a>> {
+    fn switch_step<'a>(
+        &self,
+        leadership: &Leadership,
+        switch: &'a Switch,
+    ) -> Option<LeaderStep<'a>> {
         let consenting = || self.voters().filter(|id| switch.has_consent_of(*id));
         let live = consenting().filter(|id| self.keeps_up(leadership, *id)).count();
         if live < self.majority() {
             None
         } else if switch.version <= self.consented() {
-            Some(Step::Switch(switch))
+            Some(LeaderStep::Switch(switch))
         } else {
-            Some(Step::HandOver(consenting().collect()))
+            Some(LeaderStep::HandOver(consenting().collect()))
         }
     }
 
@@ -93,7 +103,11 @@ impl Raft {
         (self.now_ms >= leadership.since_ms + self.election_timeout_ms()).then_some(shrunk)
     }
 
-    fn configure_step<'a>(&self, leadership: &Leadership, next: &'a Configure) -> Option<Step<'a>> {
+    fn configure_step<'a>(
+        &self,
+        leadership: &Leadership,
+        next: &'a Configure,
+    ) -> Option<LeaderStep<'a>> {
         let present = &self.epochs.last().members;
         let is_live = |member: &Member| self.keeps_up(leadership, member.id);
         let live = next.members.iter().filter(|member| is_live(member)).count();
@@ -109,9 +123,9 @@ impl Raft {
         let changes_leader =
             present.iter().any(|it| it.id == self.id && !next.members.contains(it));
         if changes_leader && present.len() > 1 && hands_over_before_its_change() {
-            return Some(Step::HandOver(self.voters().collect()));
+            return Some(LeaderStep::HandOver(self.voters().collect()));
         }
-        Some(Step::Configure(next))
+        Some(LeaderStep::Configure(next))
     }
 
     /// Whether this is the leader, or a follower that replied lately and is near the end of the log.

@@ -9,7 +9,7 @@ use super::rules::awaits_its_consent;
 use crate::engine::{Reject, To};
 use conclave_crypto::reached;
 use conclave_crypto::signature::Signed;
-use conclave_protocol::message::Change;
+use conclave_protocol::message::BatchChange;
 use conclave_protocol::quorum::Faults;
 use conclave_protocol::types::ReplicaId;
 use conclave_protocol::version::{ClusterVersion, Consent, Consents, Switch, is_authentic};
@@ -82,7 +82,7 @@ impl Raft {
 
     /// The version to which this entry switches, if the operator has not consented to it.
     pub(super) fn unconsented_switch(&self, entry: &Entry) -> Option<ClusterVersion> {
-        let Some(Change::Version(switch)) = &entry.batch.change else { return None };
+        let Some(BatchChange::Version(switch)) = &entry.batch.change else { return None };
         (switch.version > self.consented() && awaits_its_consent()).then_some(switch.version)
     }
 

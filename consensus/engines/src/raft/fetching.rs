@@ -42,7 +42,7 @@ const NO_BLOCKS_TIMEOUTS: u64 = 10;
 
 /// The state of a follower that fetches entries.
 #[derive(Default)]
-pub(super) struct Fetching {
+pub(super) struct EntryFetch {
     /// The replica that sends the entries.
     from: Option<ReplicaId>,
     /// The follower asked for entries above this one.
@@ -69,7 +69,7 @@ pub(super) struct Fetching {
     came_early: bool,
 }
 
-impl Fetching {
+impl EntryFetch {
     /// How long the follower waits for the next entry before it asks again: an election timeout while it does not know
     /// yet how fast entries come.
     fn patience_ms(&self, timeout_ms: u64) -> u64 {
@@ -322,11 +322,11 @@ impl Raft {
     /// Starts anew with the leader, after a state was installed or none could be had: tells it which entries are
     /// missing now.
     pub(super) fn fetch_from_leader(&mut self) {
-        self.fetching = Fetching {
+        self.fetching = EntryFetch {
             from: self.leader,
             awaited_ms: self.now_ms,
             response_time: self.fetching.response_time,
-            ..Fetching::default()
+            ..EntryFetch::default()
         };
         self.fetch_more();
     }
@@ -334,7 +334,8 @@ impl Raft {
     /// Pauses the timers while entries are arriving. Nobody lies here, so they are slow and not lost.
     pub(super) fn excuse_fetching(&mut self, step_ms: u64) {
         if self.downlink.is_busy() {
-            let Fetching { awaited_ms, moved_ms, behind: (_, behind_ms), .. } = &mut self.fetching;
+            let EntryFetch { awaited_ms, moved_ms, behind: (_, behind_ms), .. } =
+                &mut self.fetching;
             for since_ms in [awaited_ms, moved_ms, behind_ms] {
                 *since_ms += step_ms;
             }

@@ -6,7 +6,7 @@ use super::message::change_of;
 use super::record::{self, ReplicaList, TermAndVote};
 use super::recovery::{Journal, RecoverError, position_of};
 use crate::engine::JournalKey;
-use crate::journaled::{Journaled, JournaledBatch, Standing};
+use crate::journaled::{BatchStanding, Journaled, JournaledBatch};
 use conclave_protocol::decision::{Committed, LedgerTip};
 use conclave_protocol::types::View;
 use conclave_protocol::wire;
@@ -52,8 +52,11 @@ impl Raft {
             if change_of(&entry.batch).is_some() {
                 next_epoch = epoch.next();
             }
-            let standing =
-                if alone { Standing::Decided } else { Standing::Accepted(View(entry.term.0)) };
+            let standing = if alone {
+                BatchStanding::Decided
+            } else {
+                BatchStanding::Accepted(View(entry.term.0))
+            };
             let committed = Committed {
                 sequence: tip.height.plus(count),
                 epoch,

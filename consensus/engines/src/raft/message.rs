@@ -8,7 +8,7 @@ use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
 use conclave_protocol::in_flight::Payload;
 use conclave_protocol::membership::Member;
-use conclave_protocol::message::{Batch, Change, SignedRequest};
+use conclave_protocol::message::{Batch, BatchChange, SignedRequest};
 use conclave_protocol::types::{Sequence, Term};
 use conclave_protocol::version::Consent;
 use serde::{Deserialize, Serialize};
@@ -208,8 +208,8 @@ impl Message {
 }
 
 /// The change by which this batch ends its epoch. Raft orders no Rejoin.
-pub(super) fn change_of(batch: &Batch) -> Option<&Change> {
-    batch.change.as_ref().filter(|change| !matches!(change, Change::Rejoin(_)))
+pub(super) fn change_of(batch: &Batch) -> Option<&BatchChange> {
+    batch.change.as_ref().filter(|change| !matches!(change, BatchChange::Rejoin(_)))
 }
 
 impl fmt::Display for Message {

@@ -79,7 +79,7 @@ use self::checkpoint::Checkpoints;
 use self::consenting::Consenting;
 use self::election::{Manner, Random};
 use self::epochs::Epochs;
-use self::fetching::Fetching;
+use self::fetching::EntryFetch;
 use self::following::Following;
 use self::log::Log;
 use self::message::{Append, Entry, Message};
@@ -105,7 +105,7 @@ use conclave_protocol::decision::Committed;
 use conclave_protocol::engine_status::{EngineStatus, ReplicaRole};
 use conclave_protocol::in_flight::Payload;
 use conclave_protocol::membership::{Genesis, Member, Membership};
-use conclave_protocol::roster::{Roster, Stage};
+use conclave_protocol::roster::{LearnerStage, Roster};
 use conclave_protocol::types::{ClientId, Epoch, ReplicaId, Sequence, SessionId, Term, Timestamp};
 use conclave_protocol::version::Consent;
 use conclave_protocol::wire;
@@ -160,7 +160,7 @@ pub struct Raft {
     /// The leader of this term, when it is known.
     leader: Option<ReplicaId>,
     following: Following,
-    fetching: Fetching,
+    fetching: EntryFetch,
     downlink: Downlink,
     round_trips: RoundTrips,
     successors: Successors,
@@ -407,7 +407,8 @@ impl Raft {
     }
 
     fn reported_role(&self) -> ReplicaRole {
-        let observes = self.roster.learner(self.id).is_some_and(|it| it.stage == Stage::Observing);
+        let observes =
+            self.roster.learner(self.id).is_some_and(|it| it.stage == LearnerStage::Observing);
         match self.role {
             Role::Leader(_) => ReplicaRole::Leader,
             Role::PreCandidate(_) | Role::Candidate { .. } | Role::Claimant => {

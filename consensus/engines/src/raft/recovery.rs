@@ -4,7 +4,7 @@ use super::checkpoint::Checkpoints;
 use super::consenting::Consenting;
 use super::election::{Manner, Random};
 use super::epochs::Epochs;
-use super::fetching::Fetching;
+use super::fetching::EntryFetch;
 use super::following::Following;
 use super::log::Log;
 use super::message::{Entry, Message, Position};
@@ -224,7 +224,7 @@ impl Raft {
             role: Role::Follower,
             leader: None,
             following: Following::default(),
-            fetching: Fetching::default(),
+            fetching: EntryFetch::default(),
             checkpoints: Checkpoints::recovered(base, tip.checkpoint.as_ref()),
             installation: StateTransferPolicy::default(),
             queue: RequestQueue::new(),

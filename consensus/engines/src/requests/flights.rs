@@ -5,7 +5,7 @@
 //! distant hosts a batch need not wait until it is large.
 
 use super::RequestQueue;
-use super::share::Demand;
+use super::share::ClientDemand;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};
 use conclave_protocol::message::Batch;
@@ -156,9 +156,9 @@ impl RequestQueue {
         self.shares.adapt(is_late, self.demands());
     }
 
-    fn demands(&self) -> Vec<Demand> {
-        let queued = |pending| Demand { pending, in_flight: 0 };
-        let mut demands: BTreeMap<&ClientId, Demand> =
+    fn demands(&self) -> Vec<ClientDemand> {
+        let queued = |pending| ClientDemand { pending, in_flight: 0 };
+        let mut demands: BTreeMap<&ClientId, ClientDemand> =
             self.lanes.iter().map(|(client, lane)| (client, queued(lane.pending.len()))).collect();
         for flight in &self.flights.batches {
             for (client, count) in &flight.requests {

@@ -2,7 +2,7 @@
 //!
 //! A small request is forwarded at once, and a large one only as a [reminder](super::reminding).
 
-use super::{Offered, Origin, Pending, RequestQueue};
+use super::{Offered, Origin, QueuedRequest, RequestQueue};
 use conclave_crypto::reached;
 use conclave_protocol::message::{RequestKey, SignedRequest};
 use conclave_protocol::size::{Size, slow_link_ms};
@@ -35,7 +35,7 @@ pub fn frames(requests: Vec<Arc<SignedRequest>>) -> Vec<Vec<Arc<SignedRequest>>>
     frames
 }
 
-impl Pending {
+impl QueuedRequest {
     /// Whether the request is to be forwarded again: after `pause_ms`, and then each time after as long as it has
     /// waited since it was first forwarded.
     pub(super) fn is_due_again(&self, now_ms: u64, pause_ms: u64) -> bool {
@@ -110,7 +110,7 @@ impl RequestQueue {
     fn forward_where(
         &mut self,
         now_ms: u64,
-        due: impl Fn(&mut Pending) -> bool,
+        due: impl Fn(&mut QueuedRequest) -> bool,
     ) -> Vec<Arc<SignedRequest>> {
         let mut all: Vec<(u64, Arc<SignedRequest>)> = Vec::new();
         for lane in self.lanes.values_mut() {
@@ -135,7 +135,8 @@ impl RequestQueue {
         now_ms: u64,
         pause_ms: u64,
     ) -> Vec<Arc<SignedRequest>> {
-        let pause = |pending: &Pending| (pending.origin == Origin::Direct).then_some(pause_ms);
+        let pause =
+            |pending: &QueuedRequest| (pending.origin == Origin::Direct).then_some(pause_ms);
         self.oldest_due(clock_ms, now_ms, pause)
     }
 
@@ -156,7 +157,7 @@ impl RequestQueue {
         &mut self,
         clock_ms: u64,
         now_ms: u64,
-        pause_ms: impl Fn(&Pending) -> Option<u64>,
+        pause_ms: impl Fn(&QueuedRequest) -> Option<u64>,
     ) -> Vec<Arc<SignedRequest>> {
         let mut all = Vec::new();
         for lane in self.lanes.values_mut() {

@@ -15,7 +15,7 @@ pub(super) const GONE_MAX: usize = 64;
 /// Names a request within its lane.
 pub(super) type Key = (SessionId, RequestNumber);
 
-pub(super) struct Pending {
+pub(super) struct QueuedRequest {
     pub(super) request: Arc<SignedRequest>,
     pub(super) origin: Origin,
     pub(super) arrival: u64,
@@ -35,7 +35,7 @@ pub(super) struct Pending {
     pub(super) sent_ms: u64,
 }
 
-impl Pending {
+impl QueuedRequest {
     pub(super) fn size(&self) -> Size {
         Size::of(&self.request)
     }
@@ -43,7 +43,7 @@ impl Pending {
 
 #[derive(Default)]
 pub(super) struct Lane {
-    pub(super) pending: BTreeMap<Key, Pending>,
+    pub(super) pending: BTreeMap<Key, QueuedRequest>,
     /// How many of the pending requests are proposed, for each [`Route`].
     pub(super) proposed: [usize; Route::ALL.len()],
     /// The requests of each `Size` wait in separate queues, so that a small one need not wait for its client's large ones.
@@ -163,6 +163,6 @@ impl Lane {
 }
 
 /// Whether this request is pending and not proposed.
-fn waits(pending: &BTreeMap<Key, Pending>, key: &Key) -> bool {
+fn waits(pending: &BTreeMap<Key, QueuedRequest>, key: &Key) -> bool {
     pending.get(key).is_some_and(|pending| !pending.proposed)
 }

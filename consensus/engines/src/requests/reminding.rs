@@ -6,7 +6,7 @@
 //! its reminder, or when a batch holds it.
 
 use super::RequestQueue;
-use super::lane::{Lane, Pending};
+use super::lane::{Lane, QueuedRequest};
 use conclave_crypto::reached;
 use conclave_protocol::message::SignedRequest;
 use conclave_protocol::size::Size;
@@ -80,6 +80,6 @@ impl RequestQueue {
 
 /// A client's oldest request, if that is large. An abandoned request that is still queued counts, since it keeps the leader's
 /// timer running.
-fn large_head(lane: &Lane) -> Option<&Pending> {
+fn large_head(lane: &Lane) -> Option<&QueuedRequest> {
     lane.pending.get(&lane.oldest()?).filter(|it| it.size() == Size::Large)
 }

@@ -39,7 +39,7 @@ pub(super) type Account = (ClientId, Route);
 
 /// The requests of one client that are not executed yet.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Demand {
+pub(super) struct ClientDemand {
     /// All of them.
     pub(super) pending: usize,
     /// Those that batches hold.
@@ -71,7 +71,7 @@ impl Shares {
     }
 
     /// Adapts the share to a batch that was late or on time, given the demand of each active client.
-    pub(super) fn adapt(&mut self, is_late: bool, mut demands: Vec<Demand>) {
+    pub(super) fn adapt(&mut self, is_late: bool, mut demands: Vec<ClientDemand>) {
         demands.sort_unstable_by_key(|it| it.pending);
         let median = demands.get(demands.len().saturating_sub(1) / 2).map_or(0, |it| it.pending);
         let busiest =

@@ -12,7 +12,7 @@ use conclave_protocol::size::Size;
 use std::sync::Arc;
 
 /// A batch that is being filled.
-struct Filling {
+struct OpenBatch {
     requests: Vec<Arc<SignedRequest>>,
     items_max: usize,
     bytes_left: usize,
@@ -22,7 +22,7 @@ impl RequestQueue {
     /// Chooses the requests for one batch and marks them as proposed: one of each client per turn, and at least one if
     /// any may be proposed.
     pub fn take(&mut self, items_max: usize, bytes_max: usize) -> Vec<Arc<SignedRequest>> {
-        let mut batch = Filling { requests: Vec::new(), items_max, bytes_left: bytes_max };
+        let mut batch = OpenBatch { requests: Vec::new(), items_max, bytes_left: bytes_max };
         let sizes: &[Size] = if self.holds_large {
             &[Size::Small]
         } else if self.large_first || mistake!("large-requests-always-first") {
@@ -48,7 +48,7 @@ impl RequestQueue {
             && (!self.holds_large || pending.any(|it| !it.proposed && it.size() == Size::Small))
     }
 
-    fn fill(&mut self, batch: &mut Filling, size: Size) {
+    fn fill(&mut self, batch: &mut OpenBatch, size: Size) {
         let (share, mut passed_over) = (self.share(), Vec::new());
         while batch.requests.len() < batch.items_max
             && let Some((turn, client)) = self.turns.take(size)

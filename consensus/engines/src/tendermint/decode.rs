@@ -24,7 +24,7 @@ const VOTE_BYTES: usize = STATEMENT_BYTES + 64;
 #[derive(Debug, Clone, Default)]
 pub struct Progress {
     /// The epoch, its keys and the window.
-    pub shared: byzantine::Progress,
+    pub shared: byzantine::SharedProgress,
     /// The height that is being decided.
     pub height: Sequence,
     /// Its current round.
@@ -248,7 +248,7 @@ fn require(holds: bool, otherwise: &'static str) -> Result<(), Reject> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::byzantine::message::{Decided, Shared};
+    use crate::byzantine::message::{Decided, SharedMessage};
     use conclave_crypto::signature::Signature;
     use conclave_protocol::message::Batch;
     use conclave_protocol::types::Epoch;
@@ -266,8 +266,8 @@ mod tests {
         let heads = [
             (Message::Proposal(proposal), wire::encode(&(0u32, vote))),
             (forward, wire::encode(&5u32)),
-            (Shared::Body { sequence, batch }.into(), wire::encode(&(8u32, 3u32))),
-            (Shared::Decided(decided).into(), wire::encode(&(8u32, 5u32, statement))),
+            (SharedMessage::Body { sequence, batch }.into(), wire::encode(&(8u32, 3u32))),
+            (SharedMessage::Decided(decided).into(), wire::encode(&(8u32, 5u32, statement))),
         ];
         for (message, head) in heads {
             assert!(wire::encode(&message).starts_with(&head), "{message}");

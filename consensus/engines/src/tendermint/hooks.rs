@@ -4,7 +4,7 @@ use super::Tendermint;
 use super::message::{Message, PRECOMMIT};
 use super::own_votes::NewestVotes;
 use super::record::Position;
-use crate::byzantine::message::{Decided, Report};
+use crate::byzantine::message::{Decided, ProgressReport};
 use crate::byzantine::{Core, EpochStart, Hooks, Laggard, Need};
 use crate::checkpoint_lag::CheckpointLag;
 use crate::engine::Reject;
@@ -28,7 +28,7 @@ impl Hooks for Tendermint {
         &mut self.core
     }
 
-    fn describe_view(&self, report: &mut Report) {
+    fn describe_view(&self, report: &mut ProgressReport) {
         (report.view, report.active) = (self.round(), self.is_back);
     }
 
@@ -120,7 +120,7 @@ impl Hooks for Tendermint {
         self.core.due.propose = true;
     }
 
-    fn on_report(&mut self, peer: &Laggard<'_>, _: Option<&Report>) {
+    fn on_report(&mut self, peer: &Laggard<'_>, _: Option<&ProgressReport>) {
         self.on_return(peer);
     }
 

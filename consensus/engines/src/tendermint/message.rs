@@ -3,7 +3,7 @@
 //! A frame is the canonical encoding of [`Message`]: a u32 that names the variant, then its fields.
 //! `docs/internals/tendermint.md` has the table of bytes. In a [`Statement`] the view is the round and the sequence is the height.
 
-use crate::byzantine::message::Shared;
+use crate::byzantine::message::SharedMessage;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::{Signature, Signed};
 use conclave_protocol::in_flight::Payload;
@@ -121,16 +121,16 @@ pub enum Message {
         /// The requests.
         requests: Vec<Arc<SignedRequest>>,
     },
-    /// The reply to [`Shared::OwnVotesQuery`].
+    /// The reply to [`SharedMessage::OwnVotesQuery`].
     OwnVotes(Arc<OwnVotes>),
     /// The proposal that the sender got, for a replica that prevoted another batch in that round.
     Proposed(Vote),
     /// Checkpoints, catching up and epochs.
-    Shared(Shared),
+    Shared(SharedMessage),
 }
 
-impl From<Shared> for Message {
-    fn from(message: Shared) -> Self {
+impl From<SharedMessage> for Message {
+    fn from(message: SharedMessage) -> Self {
         Self::Shared(message)
     }
 }

@@ -46,8 +46,8 @@ use self::height::Height;
 use self::message::{Message, PREVOTE, PROPOSAL};
 use self::own_votes::NewestVotes;
 use self::record::Position;
-use self::stopping::Stop;
-use crate::byzantine::message::Shared;
+use self::stopping::AnnouncedStop;
+use crate::byzantine::message::SharedMessage;
 use crate::byzantine::{Core, DUE_ROUNDS_MAX, Due, Search, epoch_end_record};
 use crate::checkpoint_lag::CheckpointLag;
 use crate::engine::{
@@ -105,7 +105,7 @@ pub struct Tendermint {
     absent: Arc<BTreeSet<ReplicaId>>,
     /// Those of them that are absent only because they have stopped.
     away: BTreeSet<ReplicaId>,
-    stop: Option<Stop>,
+    stop: Option<AnnouncedStop>,
     /// Whether this replica has caught up with a quorum since its start. Its STATUS says so.
     is_back: bool,
     fetches: BTreeMap<(Sequence, Digest), Search>,
@@ -291,7 +291,7 @@ impl Engine for Tendermint {
     }
 
     fn decided(committed: Committed) -> Message {
-        Shared::Decided(Arc::new(committed.into())).into()
+        SharedMessage::Decided(Arc::new(committed.into())).into()
     }
 
     fn epoch_end_record(end: &EpochEnd) -> Option<Record> {
@@ -299,7 +299,7 @@ impl Engine for Tendermint {
     }
 
     fn epoch_ended(end: EpochEnd) -> Option<Message> {
-        Some(Shared::EpochEnd(Arc::new(end)).into())
+        Some(SharedMessage::EpochEnd(Arc::new(end)).into())
     }
 
     fn membership(&self) -> Arc<Membership> {

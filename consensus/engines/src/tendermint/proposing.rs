@@ -8,7 +8,7 @@ use super::message::{Message, PROPOSAL, Proposal};
 use crate::engine::{Reject, To};
 use crate::requests::{self, Offered, Origin};
 use conclave_crypto::{mistake, reached};
-use conclave_protocol::message::{Batch, Change, SignedRequest};
+use conclave_protocol::message::{Batch, BatchChange, SignedRequest};
 use conclave_protocol::size::slow_link_ms;
 use conclave_protocol::types::{ReplicaId, Sequence, View};
 use std::sync::Arc;
@@ -192,7 +192,7 @@ impl Tendermint {
     /// Whether this batch has a repeated Rejoin, although no correct replica has yet had its turn for what waits here.
     /// A Rejoin chooses the next proposer, so liars could otherwise end each epoch before that turn comes.
     pub(super) fn rejoins_out_of_turn(&self, batch: &Batch) -> bool {
-        let Some(Change::Rejoin(rejoin)) = &batch.change else { return false };
+        let Some(BatchChange::Rejoin(rejoin)) = &batch.change else { return false };
         let member = rejoin.value.replica;
         let changes_go_first =
             self.follows_change_within(2) && self.core.change_precedes_rejoin(member);

@@ -12,7 +12,7 @@ use super::record::{self, Lock, Position};
 use crate::byzantine::{self, Core, EngineConfig, Journal, RecoverError};
 use crate::checkpoint_lag::CheckpointLag;
 use crate::engine::{Effect, JournalKey, Record};
-use crate::journaled::{Journaled, JournaledBatch, Standing};
+use crate::journaled::{BatchStanding, Journaled, JournaledBatch};
 use crate::requests::Pace;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};
@@ -94,12 +94,16 @@ impl Tendermint {
             if let Some(certificate) =
                 certificate.filter(|it| it.statement.digest == batch.digest())
             {
-                add(certificate.statement.epoch, wire::encode(&certificate), Standing::Decided);
+                add(
+                    certificate.statement.epoch,
+                    wire::encode(&certificate),
+                    BatchStanding::Decided,
+                );
             }
             add(
                 polka.statement.epoch,
                 wire::encode(polka.as_ref()),
-                Standing::Accepted(polka.round()),
+                BatchStanding::Accepted(polka.round()),
             );
         }
         journal.inspected(batches)

@@ -14,7 +14,7 @@ use std::sync::Arc;
 const RETURN_LAG_MAX: u64 = 2;
 
 /// A stop that this replica has been told of.
-pub(super) struct Stop {
+pub(super) struct AnnouncedStop {
     /// The last height at which it signs.
     last: Sequence,
     /// If it still runs then, it signs again.
@@ -25,7 +25,8 @@ impl Tendermint {
     pub(super) fn on_stop(&mut self) {
         let has_signed = self.position.height == self.height.number;
         let last = self.height.number.minus(u64::from(!has_signed));
-        self.stop = Some(Stop { last, until_ms: self.core.now_ms + self.core.base_timeout_ms() });
+        self.stop =
+            Some(AnnouncedStop { last, until_ms: self.core.now_ms + self.core.base_timeout_ms() });
     }
 
     /// Whether this replica is about to stop, and signs nothing more.

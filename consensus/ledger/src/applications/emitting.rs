@@ -10,7 +10,7 @@ use conclave_protocol::types::{ClientId, RequestPosition, Timestamp};
 use conclave_protocol::wire;
 
 /// The facts that a replica adds to the events of a run.
-pub(crate) struct Origin {
+pub(crate) struct EventOrigin {
     pub(crate) position: RequestPosition,
     pub(crate) time: Timestamp,
     pub(crate) caller: Option<(String, ClientId)>,
@@ -20,7 +20,7 @@ pub(crate) struct Origin {
 pub(super) fn write(
     writer: &mut Writer<'_>,
     prefix: &str,
-    origin: &Origin,
+    origin: &EventOrigin,
     (forgotten, events): (u64, Vec<Emitted>),
 ) -> Result<Vec<Write>, StorageError> {
     let head_key = EventHead::key(prefix);
@@ -39,7 +39,7 @@ pub(super) fn write(
         writes.push(Write { key, put: Some((version, value.into())) });
         Ok::<(), StorageError>(())
     };
-    let Origin { position, time, caller } = origin;
+    let EventOrigin { position, time, caller } = origin;
     for Emitted { kind, data, .. } in events {
         let (previous, caller) = (head.newest, caller.clone());
         let value = wire::encode(&EventRecord {

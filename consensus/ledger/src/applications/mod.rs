@@ -17,7 +17,7 @@ mod guard;
 mod idempotency;
 mod running;
 
-pub use activity::{Activity, Running};
+pub use activity::{ActiveRun, Activity};
 pub(crate) use fuel::BlockFuel;
 pub use fuel::{DEBT_MAX, ORGANIZATION_FUEL_MAX, REPAID_PER_BLOCK};
 pub(crate) use guard::refusal_of_trespass;

@@ -1,7 +1,7 @@
 //! Running an application's code on the rows under its prefix.
 
-use super::emitting::{self, Origin};
-use super::{Activity, Running};
+use super::emitting::{self, EventOrigin};
+use super::{ActiveRun, Activity};
 use crate::kv::Writer;
 use crate::registry::interpreter_failed;
 use crate::state_machine::StateView;
@@ -115,7 +115,7 @@ impl Site<'_> {
         function: Function<'_>,
     ) -> Report {
         let (height, client) = (self.position.height, self.client);
-        let running = Running { application: code.name, version: code.version, height, client };
+        let running = ActiveRun { application: code.name, version: code.version, height, client };
         let mut report = self.activity.during(running, || code.report(rows, environment, function));
         // Replicas cannot see in advance whether native code emits, and so close no prefix for it.
         if report.run.reply.is_ok() && has_events(&report) {
@@ -152,7 +152,7 @@ impl Site<'_> {
             } else {
                 None
             };
-            let origin = Origin { position: self.position, time: self.timestamp, caller };
+            let origin = EventOrigin { position: self.position, time: self.timestamp, caller };
             let prefix = EventPrefixes::beside(self.prefix);
             changed =
                 emitting::write(&mut writer, &prefix, &origin, (report.forgotten, report.events))?;

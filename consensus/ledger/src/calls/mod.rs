@@ -9,7 +9,7 @@ mod stamp;
 mod tests;
 
 use super::budget::charged;
-use crate::kv::{CallContext, Stop, Writer};
+use crate::kv::{CallAbort, CallContext, Writer};
 use crate::leases;
 use crate::overlay::TransactionView;
 use crate::revisions::Revisions;
@@ -32,8 +32,8 @@ pub fn execute_call(
             layer.commit();
             Ok(implied.result(&Ok(reply)))
         }
-        Err(Stop::Refused(error)) => Ok(Reply::encode(&Err(error))),
-        Err(Stop::Storage(error)) => Err(error),
+        Err(CallAbort::Refused(error)) => Ok(Reply::encode(&Err(error))),
+        Err(CallAbort::Storage(error)) => Err(error),
     }
 }
 
@@ -41,7 +41,7 @@ fn run(
     view: &mut dyn StateView,
     context: &mut CallContext<'_>,
     operations: &[u8],
-) -> Result<(Implied, Reply), Stop> {
+) -> Result<(Implied, Reply), CallAbort> {
     let (call, offsets) = Call::decode_with_offsets(operations)?;
     call.check(context.request.client, context.request.limits)?;
     let mut writer = Writer::new(view, context.request.height);

@@ -1,7 +1,7 @@
 //! Executing the operations of a call on keys, by the rules of etcd.
 
 use crate::budget::{Budget, charged};
-use crate::kv::{CallContext, Stop, Writer};
+use crate::kv::{CallAbort, CallContext, Writer};
 use crate::leases;
 use crate::revisions::Revisions;
 use crate::state_machine::StateView;
@@ -24,19 +24,19 @@ pub(super) fn execute(
     before: Revisions,
     op: &Op,
     offsets: &[usize],
-) -> Result<OpResult, Stop> {
+) -> Result<OpResult, CallAbort> {
     let step = plan(writer.view(), &mut context.budget, op, &mut offsets.iter())?;
-    Run { writer, context, implied, before }.step(step)
+    CallRun { writer, context, implied, before }.step(step)
 }
 
 /// An operation whose compares are decided.
-enum Step<'a> {
+enum ResolvedOp<'a> {
     Range(&'a Range),
     /// With the offset of its value.
     Put(&'a Put, Option<usize>),
     Delete(&'a Delete),
     /// Whether the compares held, and the branch that runs.
-    Txn(bool, Vec<Step<'a>>),
+    Txn(bool, Vec<ResolvedOp<'a>>),
 }
 
 /// Decides all compares before anything is written, and passes the offsets of all puts in `op`.
@@ -45,11 +45,11 @@ fn plan<'a>(
     budget: &mut Budget,
     op: &'a Op,
     offsets: &mut std::slice::Iter<'_, usize>,
-) -> Result<Step<'a>, Stop> {
+) -> Result<ResolvedOp<'a>, CallAbort> {
     Ok(match op {
-        Op::Range(range) => Step::Range(range),
-        Op::Put(put) => Step::Put(put, offsets.next().copied()),
-        Op::Delete(delete) => Step::Delete(delete),
+        Op::Range(range) => ResolvedOp::Range(range),
+        Op::Put(put) => ResolvedOp::Put(put, offsets.next().copied()),
+        Op::Delete(delete) => ResolvedOp::Delete(delete),
         Op::Txn(txn) => {
             let succeeded = all_hold(view, budget, &txn.compares)?;
             if !succeeded {
@@ -60,7 +60,7 @@ fn plan<'a>(
             if succeeded {
                 skip(&txn.otherwise, offsets);
             }
-            Step::Txn(succeeded, steps)
+            ResolvedOp::Txn(succeeded, steps)
         }
     })
 }
@@ -79,7 +79,11 @@ fn skip(ops: &[Op], offsets: &mut std::slice::Iter<'_, usize>) {
     }
 }
 
-fn all_hold(view: &dyn StateView, budget: &mut Budget, compares: &[Compare]) -> Result<bool, Stop> {
+fn all_hold(
+    view: &dyn StateView,
+    budget: &mut Budget,
+    compares: &[Compare],
+) -> Result<bool, CallAbort> {
     for compare in compares {
         let mut holds = true;
         let count = scan(view, budget, &compare.keys, |_, row, _| {
@@ -93,27 +97,27 @@ fn all_hold(view: &dyn StateView, budget: &mut Budget, compares: &[Compare]) -> 
     Ok(true)
 }
 
-struct Run<'a, 'view, 'request> {
+struct CallRun<'a, 'view, 'request> {
     writer: &'a mut Writer<'view>,
     context: &'a mut CallContext<'request>,
     implied: &'a mut Implied,
     before: Revisions,
 }
 
-impl Run<'_, '_, '_> {
-    fn step(&mut self, step: Step<'_>) -> Result<OpResult, Stop> {
+impl CallRun<'_, '_, '_> {
+    fn step(&mut self, step: ResolvedOp<'_>) -> Result<OpResult, CallAbort> {
         Ok(match step {
-            Step::Range(range) => OpResult::Range(self.range(range)?),
-            Step::Put(put, offset) => OpResult::Put(self.put(put, offset)?),
-            Step::Delete(delete) => OpResult::Delete(self.delete(delete)?),
-            Step::Txn(succeeded, steps) => {
+            ResolvedOp::Range(range) => OpResult::Range(self.range(range)?),
+            ResolvedOp::Put(put, offset) => OpResult::Put(self.put(put, offset)?),
+            ResolvedOp::Delete(delete) => OpResult::Delete(self.delete(delete)?),
+            ResolvedOp::Txn(succeeded, steps) => {
                 let results = steps.into_iter().map(|step| self.step(step));
                 OpResult::Txn(TxnResult { succeeded, results: results.collect::<Result<_, _>>()? })
             }
         })
     }
 
-    fn range(&mut self, range: &Range) -> Result<RangeResult, Stop> {
+    fn range(&mut self, range: &Range) -> Result<RangeResult, CallAbort> {
         if let Some(revision) = range.revision {
             self.before.check(revision)?;
             if revision < self.before.current || self.writer.has_written() {
@@ -141,7 +145,7 @@ impl Run<'_, '_, '_> {
         Ok(result)
     }
 
-    fn put(&mut self, put: &Put, offset: Option<usize>) -> Result<PutResult, Stop> {
+    fn put(&mut self, put: &Put, offset: Option<usize>) -> Result<PutResult, CallAbort> {
         let Put { key, value, lease, previous } = put;
         if let PutLease::Attach(lease) = *lease {
             leases::permit_attach(self.writer.view(), self.context.request.client, lease, key)?;
@@ -172,7 +176,7 @@ impl Run<'_, '_, '_> {
         Ok(PutResult { version, previous: old_entry })
     }
 
-    fn delete(&mut self, delete: &Delete) -> Result<DeleteResult, Stop> {
+    fn delete(&mut self, delete: &Delete) -> Result<DeleteResult, CallAbort> {
         let (mut keys, mut previous) = (Vec::new(), Vec::new());
         let budget = &mut self.context.budget;
         let deleted = scan(self.writer.view(), budget, &delete.keys, |key, row, budget| {
@@ -194,7 +198,7 @@ fn scan(
     budget: &mut Budget,
     keys: &KeyRange,
     mut look: impl FnMut(&[u8], Row<'_>, &mut Budget) -> Result<(), CallError>,
-) -> Result<u64, Stop> {
+) -> Result<u64, CallAbort> {
     if let Some(key) = keys.single() {
         return look_up(view, budget, key, look).map(u64::from);
     }
@@ -216,7 +220,7 @@ fn look_up(
     budget: &mut Budget,
     key: &[u8],
     mut look: impl FnMut(&[u8], Row<'_>, &mut Budget) -> Result<(), CallError>,
-) -> Result<bool, Stop> {
+) -> Result<bool, CallAbort> {
     let mut looked = None;
     view.inspect(Table::Store, key, &mut |row| {
         looked = Some(examine(key, row, budget, &mut look));
@@ -233,7 +237,7 @@ fn examine(
     row: &[u8],
     budget: &mut Budget,
     look: &mut impl FnMut(&[u8], Row<'_>, &mut Budget) -> Result<(), CallError>,
-) -> Result<(), Stop> {
+) -> Result<(), CallAbort> {
     let row = Row::parse(row)?;
     budget.examine(key.len() + row.value.len())?;
     Ok(look(key, row, budget)?)

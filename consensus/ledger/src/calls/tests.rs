@@ -8,7 +8,7 @@ use conclave_protocol::kv::call::{
 };
 use conclave_protocol::kv::limits::OPERATIONS_MAX;
 use conclave_protocol::kv::{Answer, OperationResult, Relation, Transaction};
-use conclave_protocol::outcome::{Found, Outcome, Refusal};
+use conclave_protocol::outcome::{Outcome, ReadOutcome, Refusal};
 use conclave_protocol::wire;
 
 fn put(key: &str, value: &str) -> Op {
@@ -267,9 +267,9 @@ fn scans_use_up_the_budget_of_their_block_but_small_calls_still_run() {
     let (too_much, full) = (Some(CallError::TooMuchWork), Some(CallError::BlockFull));
     assert_eq!(errors, [too_much, None, None, None, full.clone(), None, full]);
     let unordered = |call: Call| store.ledger.read(&key(ADMIN).public(), &call.encode()).unwrap();
-    assert!(matches!(unordered(scans(1)), Found::State(_)));
-    assert_eq!(unordered(scans(5)), Found::NotReadOnly);
-    assert_eq!(unordered(Call::Compact(Revision(2))), Found::NotReadOnly);
+    assert!(matches!(unordered(scans(1)), ReadOutcome::State(_)));
+    assert_eq!(unordered(scans(5)), ReadOutcome::NotReadOnly);
+    assert_eq!(unordered(Call::Compact(Revision(2))), ReadOutcome::NotReadOnly);
 }
 
 #[test]

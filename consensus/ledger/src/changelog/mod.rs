@@ -9,10 +9,10 @@
 //!
 //! A block that takes revisions has up to two rows in [`Table::Changelog`], and the blocks there have no gap between them:
 //!
-//! | key                                    | value                                                           |
-//! |----------------------------------------|-----------------------------------------------------------------|
-//! | its last revision (8, big endian), 0   | a `Header`, then each [`Change`](crate::recording::Change) in order; both in wire         |
-//! | its last revision (8, big endian), 1   | the rows of the store that it replaced, one after the other     |
+//! | key                                    | value                                                                                             |
+//! |----------------------------------------|---------------------------------------------------------------------------------------------------|
+//! | its last revision (8, big endian), 0   | a `Header`, then each [`RecordedChange`](crate::recording::RecordedChange) in order; both in wire |
+//! | its last revision (8, big endian), 1   | the rows of the store that it replaced, one after the other                                       |
 //!
 //! A change refers to its value in the block's batch, so that only a replaced value is stored once more. The block that
 //! switches the cluster has a header without changes, for the first revision.

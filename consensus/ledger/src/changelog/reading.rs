@@ -2,7 +2,7 @@
 
 use super::{Header, find, find_header, replaced_key, take};
 use crate::blocks::height_key;
-use crate::recording::{Change, Previous, Span, Value, Written};
+use crate::recording::{Previous, RecordedChange, Span, Value, WrittenKey};
 use crate::revisions::Revisions;
 use crate::rows::damaged;
 use crate::storage::TableReader;
@@ -29,7 +29,7 @@ pub enum ReadError {
 #[derive(Debug)]
 pub struct BlockChanges {
     header: Header,
-    changes: Vec<Change>,
+    changes: Vec<RecordedChange>,
     executed: Option<Arc<Batch>>,
     stored_batch: OnceLock<Vec<u8>>,
     replaced: OnceLock<Vec<u8>>,
@@ -72,7 +72,7 @@ fn current(state: &(impl TableReader + ?Sized)) -> Result<Revision, StorageError
 impl BlockChanges {
     pub(super) fn executed(
         header: Header,
-        changes: Vec<Change>,
+        changes: Vec<RecordedChange>,
         replaced: Vec<u8>,
         batch: Arc<Batch>,
     ) -> Self {
@@ -109,16 +109,16 @@ impl BlockChanges {
 
     /// Its changes, in order.
     #[must_use]
-    pub fn changes(&self) -> &[Change] {
+    pub fn changes(&self) -> &[RecordedChange] {
         &self.changes
     }
 
     /// About how much memory it holds now, which is also what was read for it. Bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        let change_bytes = |change: &Change| match &change.written {
-            Some(Written { value: Value::Copied(value), .. }) => change.key.len() + value.len(),
-            Some(Written { value: Value::Sent(_), .. }) | None => change.key.len(),
+        let change_bytes = |change: &RecordedChange| match &change.written {
+            Some(WrittenKey { value: Value::Copied(value), .. }) => change.key.len() + value.len(),
+            Some(WrittenKey { value: Value::Sent(_), .. }) | None => change.key.len(),
         };
         // A batch holds each request twice: parsed, and in its encoding.
         self.executed.as_ref().map_or(0, |batch| 2 * batch.bytes().len())
@@ -135,12 +135,12 @@ impl BlockChanges {
     pub fn event(
         &self,
         state: &(impl TableReader + ?Sized),
-        change: &Change,
+        change: &RecordedChange,
         with_previous: bool,
     ) -> Result<Event, ReadError> {
         let (key, mod_revision) = (change.key.clone(), change.position.revision);
         let entry = match change.written {
-            Some(Written { create_revision, version, lease, ref value }) => {
+            Some(WrittenKey { create_revision, version, lease, ref value }) => {
                 let value = self.value(state, value)?.to_vec();
                 Entry { key, value, create_revision, mod_revision, version, lease }
             }
@@ -157,7 +157,7 @@ impl BlockChanges {
     pub fn previous(
         &self,
         state: &(impl TableReader + ?Sized),
-        change: &Change,
+        change: &RecordedChange,
     ) -> Result<Option<Entry>, ReadError> {
         Ok(self.previous_row(state, change)?.map(|row| row.entry(&change.key)))
     }
@@ -169,7 +169,7 @@ impl BlockChanges {
     pub fn previous_row(
         &self,
         state: &(impl TableReader + ?Sized),
-        change: &Change,
+        change: &RecordedChange,
     ) -> Result<Option<Row<'_>>, ReadError> {
         let span = match change.previous {
             Previous::Absent => return Ok(None),

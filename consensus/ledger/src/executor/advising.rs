@@ -9,7 +9,9 @@ use crate::storage::Storage;
 use conclave_application::host::{Function, Invocation, Report, Rows};
 use conclave_application::{Forms, Input};
 use conclave_crypto::mistake;
-use conclave_protocol::applications::{Advice, Deploy, DryRun, Failure, Inquiry, Kind, Request};
+use conclave_protocol::applications::{
+    Advice, Deploy, DryRun, Failure, Inquiry, Request, RequestKind,
+};
 use conclave_protocol::authorize::Sender;
 use conclave_protocol::governance::SETUP_BYTES_MAX;
 use conclave_protocol::table::StorageError;
@@ -47,7 +49,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             Inquiry::KeyedCall { application, key } => {
                 let Sender::Client(client) = sender else { return Ok(Advice::None) };
                 let call = Request {
-                    kind: Kind::Call,
+                    kind: RequestKind::Call,
                     application: &format!("{application}#{key}"),
                     json: "",
                 };

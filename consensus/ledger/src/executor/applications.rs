@@ -12,7 +12,7 @@ use crate::storage::{Storage, TableReader};
 use conclave_application::Applications;
 use conclave_application::host::Invocation;
 use conclave_crypto::{mistake, reached};
-use conclave_protocol::applications::{Answer, Build, Failure, Kind, Request, Version};
+use conclave_protocol::applications::{Answer, Build, Failure, Request, RequestKind, Version};
 use conclave_protocol::kv::limits::ANSWER_BYTES_MAX;
 use conclave_protocol::table::StorageError;
 use conclave_protocol::types::{ClientId, RequestPosition, Timestamp};
@@ -118,8 +118,8 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         };
         let site = self.site(prefix, (context.client.key, position, context.timestamp));
         match kind {
-            Kind::Query => site.run(view, code, Invocation::Query(json).into()),
-            Kind::Call => match caller(context.client) {
+            RequestKind::Query => site.run(view, code, Invocation::Query(json).into()),
+            RequestKind::Call => match caller(context.client) {
                 Some(caller) => site.run(view, code, Invocation::Call(&caller, json).into()),
                 None => fail(Failure::Reader),
             },

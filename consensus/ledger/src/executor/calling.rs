@@ -12,7 +12,7 @@ use crate::revisions::Revisions;
 use crate::state_machine::{Context, StateMachine};
 use crate::storage::{Storage, WriteBatch};
 use conclave_protocol::kv::call::Call;
-use conclave_protocol::message::{Batch, Change};
+use conclave_protocol::message::{Batch, BatchChange};
 use conclave_protocol::table::StorageError;
 use conclave_protocol::types::{RequestPosition, Sequence};
 use std::sync::Arc;
@@ -71,7 +71,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         }
         let revisions = match Revisions::load(&*view)? {
             Some(revisions) => revisions,
-            None if matches!(batch.change, Some(Change::Version(_))) => {
+            None if matches!(batch.change, Some(BatchChange::Version(_))) => {
                 Revisions::start(view, height)?
             }
             None => return Err(Revisions::missing()),

@@ -7,16 +7,16 @@ use crate::storage::TableReader as _;
 use crate::verification::verify;
 use conclave_protocol::fixture::{ADMIN, genesis};
 use conclave_protocol::kv::Transaction;
-use conclave_protocol::message::{Batch, Change};
+use conclave_protocol::message::{Batch, BatchChange};
 use conclave_protocol::types::{Epoch, ReplicaId};
 
 #[test]
 fn a_valid_rejoin_of_the_current_epoch_takes_effect_once_per_interval() {
     let interval = genesis().limits.rejoin_interval_ms;
     let forged = {
-        let Change::Rejoin(mut signed) = rejoin(1, 0, 1) else { unreachable!() };
+        let BatchChange::Rejoin(mut signed) = rejoin(1, 0, 1) else { unreachable!() };
         signed.value.replica = ReplicaId(2);
-        Change::Rejoin(signed)
+        BatchChange::Rejoin(signed)
     };
     // (epoch in force, time, change, takes effect)
     let script = [
@@ -32,7 +32,7 @@ fn a_valid_rejoin_of_the_current_epoch_takes_effect_once_per_interval() {
     let storage = Arc::new(MemoryStorage::new());
     let mut executor = open(&storage);
     for (height, (epoch, time, what, effect)) in (1..).zip(script) {
-        let Change::Rejoin(signed) = &what else { unreachable!() };
+        let BatchChange::Rejoin(signed) = &what else { unreachable!() };
         let replica = u64::from(signed.value.replica.0);
         let (executed, done) =
             run_with_checkpoint(&mut executor, &storage, change(height, epoch, time, what));

@@ -20,7 +20,7 @@ const STATES_KEPT_BELOW: u64 = 512;
 
 /// The fetch under way, and this replica's own states at checkpoints.
 #[derive(Default)]
-pub(super) struct Fetching {
+pub(super) struct ExecutorFetch {
     under_way: bool,
     /// The number of the fetch that began last.
     number: FetchNumber,
@@ -30,7 +30,7 @@ pub(super) struct Fetching {
     states: BTreeMap<Sequence, StateAt>,
 }
 
-impl Fetching {
+impl ExecutorFetch {
     /// Keeps a decided batch for later while a state is fetched, and gives it back otherwise.
     pub(super) fn hold(&mut self, committed: Committed) -> Option<Committed> {
         if !self.under_way {

@@ -12,7 +12,7 @@ use conclave_protocol::authorize::Sender;
 use conclave_protocol::configuration::{Configuration, GOVERNANCE_BYTES_MAX};
 use conclave_protocol::governance::{Denial, Operation, Reply};
 use conclave_protocol::kv::limits::ANSWER_BYTES_MAX;
-use conclave_protocol::message::{Batch, Change, EpochEnd, SignedRequest};
+use conclave_protocol::message::{Batch, BatchChange, EpochEnd, SignedRequest};
 use conclave_protocol::roster::Roster;
 use conclave_protocol::rules::Rules;
 use conclave_protocol::table::{StorageError, Table};
@@ -86,7 +86,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
 
     /// The version to which this decided batch switches, if the operator has not consented to it.
     pub fn unconsented_switch(&self, batch: &Batch) -> Option<ClusterVersion> {
-        let Some(Change::Version(switch)) = &batch.change else { return None };
+        let Some(BatchChange::Version(switch)) = &batch.change else { return None };
         let Configuration { version, members, .. } = &**self.configuration();
         let is_refused = self.lacks_consent_to(switch.version)
             && batch.requests.is_empty()
@@ -97,7 +97,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
     /// The version to which this proven end of an epoch switches, if the operator has not consented to it. Its
     /// consents are not checked again: they may be those of voters that this ledger does not know yet.
     pub fn unconsented_end(&self, end: &EpochEnd) -> Option<ClusterVersion> {
-        let Some(Change::Version(switch)) = &end.batch.change else { return None };
+        let Some(BatchChange::Version(switch)) = &end.batch.change else { return None };
         self.lacks_consent_to(switch.version).then_some(switch.version)
     }
 
@@ -119,7 +119,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             return Ok(false);
         };
         let configuration = Arc::clone(self.configuration());
-        if let Change::Version(switch) = change {
+        if let BatchChange::Version(switch) = change {
             let faults = self.reader.faults();
             let Configuration { version, members, .. } = &*configuration;
             let has_switched = switch.is_valid(*version, members, faults, &self.cluster)

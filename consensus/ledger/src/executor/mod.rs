@@ -56,7 +56,7 @@ use crate::overlay::{BlockView, Overlay};
 use crate::registry::Registry;
 use crate::rows::{parse, read};
 use crate::sessions::{Admission, SessionTable};
-use crate::state_machine::{Context, Finished, StateMachine};
+use crate::state_machine::{Context, FinishedTransaction, StateMachine};
 use crate::state_trie::DirtyLeaf;
 use crate::storage::{Snapshot, Storage, WriteBatch};
 use answer_budget::AnswerBudget;
@@ -82,7 +82,7 @@ use conclave_protocol::table::{StorageError, Table};
 use conclave_protocol::types::{ReplicaId, RequestPosition, Sequence, Timestamp};
 use conclave_protocol::version::Consent;
 use conclave_protocol::{tagged, wire};
-use fetching::Fetching;
+use fetching::ExecutorFetch;
 use std::cell::OnceCell;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -157,7 +157,7 @@ pub struct Executor<S, M> {
     is_set_aside: Arc<AtomicBool>,
     /// The certified state from which this ledger was found to differ. Nothing is executed until it is installed.
     diverged: Option<CheckpointCertificate>,
-    fetching: Fetching,
+    fetching: ExecutorFetch,
     /// Set while a block executes, and still set after that failed, because memory and disk may then differ.
     broken: bool,
 }
@@ -458,7 +458,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         if rules.has_revisions && !mistake!("ambiguous-revision-reported") {
             let executed = requests.iter().zip(&mut outcomes).filter_map(|(request, outcome)| {
                 let Outcome::Executed(result) = outcome else { return None };
-                Some(Finished { operations: request.operations()?, result })
+                Some(FinishedTransaction { operations: request.operations()?, result })
             });
             self.machine.finish_block(height, &mut executed.collect::<Vec<_>>());
         }

@@ -2,7 +2,7 @@
 
 use super::builds::Builds;
 use super::leases::LeaseChanges;
-use super::{Executor, Fetching, write_state};
+use super::{Executor, ExecutorFetch, write_state};
 use crate::blocks::{
     self, LedgerHandle, META_CLUSTER, META_CONSENT, META_DISPUTED, META_DIVERGED, META_EPOCH,
     META_FORMAT, META_TIP, TipRecord, TrieLock, dirty_key,
@@ -105,7 +105,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             trie: TrieLock::default(),
             is_set_aside: Arc::default(),
             diverged,
-            fetching: Fetching::default(),
+            fetching: ExecutorFetch::default(),
             broken: false,
             storage,
         };

@@ -8,12 +8,12 @@ use crate::state_machine::{Context, StateMachine};
 use crate::storage::Storage;
 use conclave_application::Input;
 use conclave_application::fuel::CALL_MAX;
-use conclave_protocol::applications::{Inquiry, Kind, Request};
+use conclave_protocol::applications::{Inquiry, Request, RequestKind};
 use conclave_protocol::governance::Operation;
 use conclave_protocol::kv::Answer;
 use conclave_protocol::kv::call::{Call, CallError, Reply};
 use conclave_protocol::kv::limits::{BLOCK_ANSWER_BYTES_MAX, is_refused_by_full_block};
-use conclave_protocol::outcome::{Found, State};
+use conclave_protocol::outcome::{ReadOutcome, State};
 use conclave_protocol::table::StorageError;
 use conclave_protocol::types::{ClientId, RequestPosition};
 use conclave_protocol::{authorize, wire};
@@ -21,12 +21,12 @@ use conclave_protocol::{authorize, wire};
 impl<S: Storage, M: StateMachine> Executor<S, M> {
     /// Runs a read-only transaction or call, a query of an application, or a read of governance, at the tip.
     ///
-    /// The answer is [`Found::NotReadOnly`] if the transaction would change something, or if it needs the
-    /// budget of a block, and [`Found::Elsewhere`] if this ledger has diverged or does not know the client.
+    /// The answer is [`ReadOutcome::NotReadOnly`] if the transaction would change something, or if it needs the
+    /// budget of a block, and [`ReadOutcome::Elsewhere`] if this ledger has diverged or does not know the client.
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn read(&self, client: &ClientId, operations: &[u8]) -> Result<Found, StorageError> {
+    pub fn read(&self, client: &ClientId, operations: &[u8]) -> Result<ReadOutcome, StorageError> {
         self.read_metered(client, operations, &mut 0)
     }
 
@@ -36,12 +36,12 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         client: &ClientId,
         operations: &[u8],
         fuel: &mut u64,
-    ) -> Result<Found, StorageError> {
+    ) -> Result<ReadOutcome, StorageError> {
         let Some(sender) = self.registry.sender(client).filter(|_| self.diverged.is_none()) else {
-            return Ok(Found::Elsewhere { leader: None });
+            return Ok(ReadOutcome::Elsewhere { leader: None });
         };
         let (height, timestamp) = (self.tip.height, self.tip.timestamp);
-        let found = |answer| Found::State(State { height, timestamp, answer });
+        let found = |answer| ReadOutcome::State(State { height, timestamp, answer });
         if self.is_governance(operations) {
             if let Some(read) = self.decode_extended(operations).filter(|it| it.is_read()) {
                 return Ok(found(self.read_extended(&*self.storage, &read)?.encode()));
@@ -52,7 +52,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
                 {
                     found(bounded(&self.registry.show(&*self.storage, &operation)?))
                 }
-                Some(_) | None => Found::NotReadOnly,
+                Some(_) | None => ReadOutcome::NotReadOnly,
             });
         }
         let inquiry = Inquiry::decode(operations);
@@ -62,9 +62,10 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             return Ok(found(wire::encode(&Answer::Refused(refusal))));
         }
         let (timed_query, timestamp) = match &inquiry {
-            Some(Inquiry::Query { application, json, time }) => {
-                (Some(Request { kind: Kind::Query, application, json }), timestamp.max(*time))
-            }
+            Some(Inquiry::Query { application, json, time }) => (
+                Some(Request { kind: RequestKind::Query, application, json }),
+                timestamp.max(*time),
+            ),
             Some(inquiry) => {
                 // It may take as long as the longest query, and gives way like one.
                 *fuel += CALL_MAX;
@@ -87,11 +88,11 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         let position = RequestPosition { height, index: 0 };
         if timed_query.is_some() || self.is_for_application(operations) {
             let request = timed_query.or_else(|| Request::decode(operations));
-            if request.is_some_and(|request| request.kind == Kind::Call) {
-                return Ok(Found::NotReadOnly);
+            if request.is_some_and(|request| request.kind == RequestKind::Call) {
+                return Ok(ReadOutcome::NotReadOnly);
             }
             if self.absent_version().is_some() {
-                return Ok(Found::Elsewhere { leader: None });
+                return Ok(ReadOutcome::Elsewhere { leader: None });
             }
             let (answer, used) = self.invoke(&mut view, &context, position, request)?;
             *fuel += used;
@@ -107,6 +108,6 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             is_refused_by_full_block(&answer)
         };
         let changes = view.into_overlay().into_writes().next().is_some();
-        Ok(if changes || is_too_long { Found::NotReadOnly } else { found(answer) })
+        Ok(if changes || is_too_long { ReadOutcome::NotReadOnly } else { found(answer) })
     }
 }

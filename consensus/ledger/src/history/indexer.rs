@@ -39,7 +39,7 @@ const UNSAVED_MAX: u64 = 1024;
 const SWEPT_MAX: usize = if cfg!(test) { 2 } else { 4096 };
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-struct Progress {
+struct IndexProgress {
     /// All blocks up to this one are indexed.
     through: Sequence,
     /// The highest block that was looked at, with its hash. If the ledger has another block there, its blocks were set
@@ -54,7 +54,7 @@ struct Progress {
 /// Indexes a ledger in small steps, beside its executor. One per storage.
 pub struct Indexer<S> {
     ledger: LedgerHandle<S>,
-    progress: Progress,
+    progress: IndexProgress,
     saved: Sequence,
     unwritten: WriteBatch,
     /// The floor at which the last sweep began, and the row at which it goes on if it has not ended.
@@ -67,7 +67,7 @@ impl<S: Storage> Indexer<S> {
     /// # Errors
     /// When the storage fails.
     pub fn open(ledger: LedgerHandle<S>) -> Result<Self, StorageError> {
-        let progress: Progress =
+        let progress: IndexProgress =
             read(ledger.storage(), Table::Meta, META_INDEXED)?.unwrap_or_default();
         let (unwritten, sweep) = (WriteBatch::default(), (Sequence(1), None));
         Ok(Self { ledger, saved: progress.through, progress, unwritten, sweep })
@@ -88,7 +88,7 @@ impl<S: Storage> Indexer<S> {
         let (mut progress, mut write) = (self.progress.clone(), WriteBatch::default());
         let is_sweeping = self.sweep(&mut write)?;
         let more = if !self.is_same_chain()? {
-            progress = Progress::default();
+            progress = IndexProgress::default();
             write.delete_range(Table::Meta, UNLINKED, UNLINKED_END);
             true
         } else if let Some(next) = progress.next {
@@ -150,7 +150,7 @@ impl<S: Storage> Indexer<S> {
     }
 
     /// Moves up over blocks that have their links, and begins a pass at the first one that lacks them.
-    fn ascend(&self, progress: &mut Progress) -> Result<bool, StorageError> {
+    fn ascend(&self, progress: &mut IndexProgress) -> Result<bool, StorageError> {
         let tip = self.ledger.height()?;
         progress.through = progress.through.max(self.ledger.floor()?.minus(1));
         let end = tip.min(progress.through.plus(SKIPPED_MAX));
@@ -168,7 +168,7 @@ impl<S: Storage> Indexer<S> {
     /// Continues the pass at this block.
     fn descend(
         &self,
-        progress: &mut Progress,
+        progress: &mut IndexProgress,
         mut height: Sequence,
         write: &mut WriteBatch,
     ) -> Result<bool, StorageError> {
@@ -179,7 +179,7 @@ impl<S: Storage> Indexer<S> {
                     write.delete_range(Table::Meta, UNLINKED, UNLINKED_END);
                 }
                 let through = progress.top.map_or(progress.through, |(top, _)| top);
-                *progress = Progress { through, top: progress.top, next: None, notes: 0 };
+                *progress = IndexProgress { through, top: progress.top, next: None, notes: 0 };
                 write.put(Table::Meta, META_INDEXED, wire::encode(&*progress));
                 return Ok(true);
             }

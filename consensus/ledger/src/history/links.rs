@@ -4,7 +4,7 @@ use super::escaping::{escaped, unescaped};
 use crate::blocks::height_key;
 use crate::rows::read;
 use crate::storage::{Storage, WriteBatch};
-use conclave_protocol::kv::Stored;
+use conclave_protocol::kv::StoredValue;
 use conclave_protocol::table::{StorageError, Table};
 use conclave_protocol::types::Sequence;
 use conclave_protocol::wire;
@@ -26,7 +26,7 @@ impl Replaced {
         let mut rows = self.0.borrow_mut();
         if table == Table::Store
             && rows.last().is_none_or(|(last, _)| last.as_slice() != key)
-            && let Ok(stored) = Stored::parse(row)
+            && let Ok(stored) = StoredValue::parse(row)
         {
             rows.push((ByteBuf::from(key), Sequence(stored.mod_revision)));
         }

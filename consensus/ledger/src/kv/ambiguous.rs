@@ -7,7 +7,7 @@
 //! So such a read reports a revision that is one too low. The key never has that one again, the compare fails, and the
 //! client's next read is of a later block.
 
-use crate::state_machine::Finished;
+use crate::state_machine::FinishedTransaction;
 use conclave_crypto::reached;
 use conclave_protocol::key_changes::{KeyChange, of_tagged};
 use conclave_protocol::kv::{Answer, KeyValue, Operation, OperationResult, Transaction};
@@ -16,10 +16,11 @@ use conclave_protocol::wire;
 use std::collections::BTreeMap;
 
 /// Lowers the revisions of the entries that this block wrote, then read, and then changed again.
-pub(super) fn lower_revisions(height: Sequence, transactions: &mut [Finished<'_>]) {
+pub(super) fn lower_revisions(height: Sequence, transactions: &mut [FinishedTransaction<'_>]) {
     // Nearly all blocks read nothing that they wrote, and their results then lack the bytes of the height.
     let revision = wire::encode(&height);
-    let may_read = |it: &Finished<'_>| it.result.windows(revision.len()).any(|it| it == revision);
+    let may_read =
+        |it: &FinishedTransaction<'_>| it.result.windows(revision.len()).any(|it| it == revision);
     let Some(first) = transactions.iter().position(may_read) else { return };
     // The keys that later operations change, and whether one of those deletes the key.
     let mut later: BTreeMap<Vec<u8>, bool> = BTreeMap::new();

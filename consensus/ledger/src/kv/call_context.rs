@@ -20,26 +20,26 @@ pub struct CallContext<'a> {
 
 /// Why a call ends without effect.
 #[derive(Debug)]
-pub enum Stop {
+pub enum CallAbort {
     /// Every replica refuses it alike.
     Refused(CallError),
     /// This replica's storage failed.
     Storage(StorageError),
 }
 
-impl From<CallError> for Stop {
+impl From<CallError> for CallAbort {
     fn from(error: CallError) -> Self {
         Self::Refused(error)
     }
 }
 
-impl From<Refusal> for Stop {
+impl From<Refusal> for CallAbort {
     fn from(refusal: Refusal) -> Self {
         Self::Refused(refusal.into())
     }
 }
 
-impl From<StorageError> for Stop {
+impl From<StorageError> for CallAbort {
     fn from(error: StorageError) -> Self {
         Self::Storage(error)
     }

@@ -10,12 +10,12 @@
 use super::Writer;
 use crate::budget::Budget;
 use crate::overlay::TransactionView;
-use crate::state_machine::{Context, Finished, StateMachine, StateView};
+use crate::state_machine::{Context, FinishedTransaction, StateMachine, StateView};
 use conclave_crypto::mistake;
 use conclave_protocol::kv::limits::{
     ANSWER_BYTES_MAX, OPERATIONS_MAX, RANGE_BYTES_MAX, sized, too_large,
 };
-use conclave_protocol::kv::{Answer, KeyValue, OperationResult, Relation, Stored};
+use conclave_protocol::kv::{Answer, KeyValue, OperationResult, Relation, StoredValue};
 use conclave_protocol::outcome::Refusal;
 use conclave_protocol::table::{StorageError, Table};
 use conclave_protocol::types::Sequence;
@@ -99,18 +99,18 @@ impl Left<'_> {
 }
 
 /// Why a transaction ends without effect.
-enum Stop {
+enum TransactionAbort {
     Refused(Refusal),
     Storage(StorageError),
 }
 
-impl From<StorageError> for Stop {
+impl From<StorageError> for TransactionAbort {
     fn from(error: StorageError) -> Self {
         Self::Storage(error)
     }
 }
 
-impl From<Refusal> for Stop {
+impl From<Refusal> for TransactionAbort {
     fn from(refusal: Refusal) -> Self {
         Self::Refused(refusal)
     }
@@ -127,16 +127,16 @@ impl StateMachine for KeyValueStore {
         encoded(run(view, context, operations, budget))
     }
 
-    fn finish_block(&self, height: Sequence, transactions: &mut [Finished<'_>]) {
+    fn finish_block(&self, height: Sequence, transactions: &mut [FinishedTransaction<'_>]) {
         super::ambiguous::lower_revisions(height, transactions);
     }
 }
 
-fn encoded(result: Result<Answer, Stop>) -> Result<Vec<u8>, StorageError> {
+fn encoded(result: Result<Answer, TransactionAbort>) -> Result<Vec<u8>, StorageError> {
     match result {
         Ok(answer) => Ok(wire::encode(&answer)),
-        Err(Stop::Refused(refusal)) => Ok(wire::encode(&Answer::Refused(refusal))),
-        Err(Stop::Storage(error)) => Err(error),
+        Err(TransactionAbort::Refused(refusal)) => Ok(wire::encode(&Answer::Refused(refusal))),
+        Err(TransactionAbort::Storage(error)) => Err(error),
     }
 }
 
@@ -145,7 +145,7 @@ fn run(
     context: &Context<'_>,
     operations: &[u8],
     work: Option<&mut Budget>,
-) -> Result<Answer, Stop> {
+) -> Result<Answer, TransactionAbort> {
     let transaction: Transaction<'_> = wire::decode_borrowed(operations, wire::FRAME_BYTES_MAX)
         // The refusal is replicated, and the decoder's own message may differ between releases.
         .map_err(|_| Refusal::Malformed("the operations are no transaction".to_owned()))?;
@@ -174,7 +174,7 @@ fn steps(
     operations: &[u8],
     branch: &[Operation<'_>],
     budget: &mut Left<'_>,
-) -> Result<Vec<OperationResult>, Stop> {
+) -> Result<Vec<OperationResult>, TransactionAbort> {
     let mut writer = Writer::new(view, context.height);
     let results = branch.iter().map(|operation| step(&mut writer, operations, operation, budget));
     let results = results.collect::<Result<_, _>>()?;
@@ -227,7 +227,7 @@ fn all_hold(
     view: &dyn StateView,
     compares: &[Compare<'_>],
     budget: &mut Left<'_>,
-) -> Result<bool, Stop> {
+) -> Result<bool, TransactionAbort> {
     let mut by_key: Vec<&Compare<'_>> = compares.iter().collect();
     by_key.sort_by_key(|compare| compare.key);
     for compares in by_key.chunk_by(|one, other| one.key == other.key) {
@@ -248,18 +248,18 @@ fn all_hold(
 fn inspect<T>(
     view: &dyn StateView,
     key: &[u8],
-    look: impl Fn(Option<Stored<'_>>) -> T,
+    look: impl Fn(Option<StoredValue<'_>>) -> T,
 ) -> Result<T, StorageError> {
     let mut found = None;
     view.inspect(Table::Store, key, &mut |row| {
-        found = Some(Stored::parse(row).map(|stored| look(Some(stored))));
+        found = Some(StoredValue::parse(row).map(|stored| look(Some(stored))));
     })?;
     found.unwrap_or_else(|| Ok(look(None)))
 }
 
 impl Compare<'_> {
-    fn holds(&self, stored: Option<Stored<'_>>) -> bool {
-        let number = |of: fn(&Stored<'_>) -> u64, target: &u64| {
+    fn holds(&self, stored: Option<StoredValue<'_>>) -> bool {
+        let number = |of: fn(&StoredValue<'_>) -> u64, target: &u64| {
             self.relation.between(&stored.as_ref().map_or(0, of), target)
         };
         match &self.target {
@@ -285,7 +285,7 @@ fn step(
     operations: &[u8],
     operation: &Operation<'_>,
     budget: &mut Left<'_>,
-) -> Result<OperationResult, Stop> {
+) -> Result<OperationResult, TransactionAbort> {
     match operation {
         Operation::Put { key, value } => {
             let offset = value.as_ptr().addr() - operations.as_ptr().addr();
@@ -318,7 +318,7 @@ fn range(
     to: Option<&[u8]>,
     limit: usize,
     budget: &mut Left<'_>,
-) -> Result<OperationResult, Stop> {
+) -> Result<OperationResult, TransactionAbort> {
     let mut cap = RANGE_BYTES_MAX.min(budget.answer_bytes);
     let mut entries: Vec<KeyValue> = Vec::new();
     let mut more = false;
@@ -327,7 +327,7 @@ fn range(
         let bytes = entry_bytes(key, row);
         more = !entries.is_empty() && (entries.len() >= limit || bytes > cap);
         if more {
-            stop = budget.examine(bytes - ENTRY_OVERHEAD).err().map(Stop::from);
+            stop = budget.examine(bytes - ENTRY_OVERHEAD).err().map(TransactionAbort::from);
             return ControlFlow::Break(());
         }
         cap = cap.saturating_sub(bytes);
@@ -341,15 +341,15 @@ fn range(
 }
 
 fn entry_bytes(key: &[u8], row: &[u8]) -> usize {
-    ENTRY_OVERHEAD + key.len() + Stored::parse(row).map_or(0, |stored| stored.value.len())
+    ENTRY_OVERHEAD + key.len() + StoredValue::parse(row).map_or(0, |stored| stored.value.len())
 }
 
 /// Copies an entry into the answer, if the rest of the budget allows it.
-fn read(key: &[u8], row: &[u8], budget: &mut Left<'_>) -> Result<KeyValue, Stop> {
+fn read(key: &[u8], row: &[u8], budget: &mut Left<'_>) -> Result<KeyValue, TransactionAbort> {
     let bytes = entry_bytes(key, row);
     budget.examine(bytes - ENTRY_OVERHEAD)?;
     too_large("answer", bytes, budget.answer_bytes)?;
-    let Stored { create_revision, mod_revision, version, value } = Stored::parse(row)?;
+    let StoredValue { create_revision, mod_revision, version, value } = StoredValue::parse(row)?;
     budget.answer_bytes -= bytes;
     Ok(KeyValue {
         key: key.to_vec(),

@@ -2,7 +2,7 @@
 //! the changelog or the index of a lease's keys.
 
 use super::lease_records::{attach, detach};
-use crate::recording::{Previous, Recording, Value, Written};
+use crate::recording::{Previous, Recording, Value, WrittenKey};
 use crate::revisions::Revisions;
 use crate::state_machine::StateView;
 use conclave_crypto::mistake;
@@ -99,7 +99,7 @@ impl<'a> Writer<'a> {
         self.view.set(Table::Store, key.to_vec(), Some(row.encode()));
         self.move_between_leases(key, old.and_then(|old| old.lease), lease)?;
         let value = Value::new(value, offset);
-        let written = Written { create_revision, version, lease, value };
+        let written = WrittenKey { create_revision, version, lease, value };
         self.recording.push(revision, key, Some(written), previous);
         Ok(version)
     }

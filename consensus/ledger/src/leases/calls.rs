@@ -4,7 +4,7 @@ use super::{TTL_S_MAX, TTL_S_MIN, counts, end};
 use crate::kv::lease_records::{
     KEY, LEASE_KEYS_MAX, RECORD, Record, id_in, keys_of, row_key, weight,
 };
-use crate::kv::{CallContext, Stop, Writer};
+use crate::kv::{CallAbort, CallContext, Writer};
 use crate::registry::has_stored_switch;
 use crate::state_machine::StateView;
 use crate::storage::TableReader;
@@ -29,7 +29,7 @@ pub(crate) fn execute(
     writer: &mut Writer<'_>,
     context: &mut CallContext<'_>,
     call: &LeaseCall,
-) -> Result<LeaseResponse, Stop> {
+) -> Result<LeaseResponse, CallAbort> {
     match call {
         LeaseCall::Grant { lease, ttl_s } => grant(writer.view(), context, *lease, *ttl_s),
         LeaseCall::Renew(leases) => renew(writer.view(), context, leases),
@@ -45,7 +45,7 @@ pub(crate) fn permit_attach(
     client: &ClientEntry,
     lease: LeaseId,
     key: &[u8],
-) -> Result<(), Stop> {
+) -> Result<(), CallAbort> {
     let record = existing(view, lease)?;
     authorize::lease(client, &record.prefix)?;
     authorize::leased_key(&record.prefix, key)?;
@@ -62,7 +62,7 @@ fn grant(
     context: &CallContext<'_>,
     lease: Option<LeaseId>,
     ttl_s: u64,
-) -> Result<LeaseResponse, Stop> {
+) -> Result<LeaseResponse, CallAbort> {
     let client = context.request.client;
     authorize::writing(client)?;
     let lease = lease.unwrap_or_else(|| choose_id(context));
@@ -97,7 +97,7 @@ fn renew(
     view: &mut dyn StateView,
     context: &CallContext<'_>,
     leases: &[LeaseId],
-) -> Result<LeaseResponse, Stop> {
+) -> Result<LeaseResponse, CallAbort> {
     let client = context.request.client;
     authorize::writing(client)?;
     if leases.len() > RENEWALS_MAX {
@@ -131,7 +131,7 @@ fn revoke(
     writer: &mut Writer<'_>,
     context: &mut CallContext<'_>,
     lease: LeaseId,
-) -> Result<LeaseResponse, Stop> {
+) -> Result<LeaseResponse, CallAbort> {
     let client = context.request.client;
     authorize::writing(client)?;
     let record = existing(&*writer.view(), lease)?;
@@ -140,7 +140,10 @@ fn revoke(
     let pays_for_bytes =
         has_stored_switch(&*writer.view(), Rules::since(|it| it.charges_revoked_bytes))?;
     end(writer, lease, &record, |bytes| {
-        context.budget.examine_bytes(if pays_for_bytes { bytes } else { 0 }).map_err(Stop::from)
+        context
+            .budget
+            .examine_bytes(if pays_for_bytes { bytes } else { 0 })
+            .map_err(CallAbort::from)
     })?;
     Ok(LeaseResponse::Revoked)
 }
@@ -150,7 +153,7 @@ fn inspect(
     context: &mut CallContext<'_>,
     lease: LeaseId,
     with_keys: bool,
-) -> Result<LeaseResponse, Stop> {
+) -> Result<LeaseResponse, CallAbort> {
     let record = existing(state, lease)?;
     let mut keys = Vec::new();
     if with_keys {
@@ -167,12 +170,12 @@ fn list(
     state: &dyn TableReader,
     context: &mut CallContext<'_>,
     last: Option<LeaseId>,
-) -> Result<LeaseResponse, Stop> {
+) -> Result<LeaseResponse, CallAbort> {
     let from = last.map_or(vec![RECORD], |last| after(&row_key(RECORD, last, &[])));
     let mut leases = Vec::new();
     let mut stop = None;
     state.visit(Table::Coordination, &from, Some(&[RECORD + 1]), &mut |key, row| {
-        let mut take = || -> Result<(), Stop> {
+        let mut take = || -> Result<(), CallAbort> {
             context.budget.examine(row.len())?;
             context.budget.answer(size_of::<LeaseId>())?;
             leases.push(id_in(key)?);
@@ -190,7 +193,7 @@ fn list(
     stop.map_or(Ok(LeaseResponse::Listed { leases, more }), Err)
 }
 
-fn existing(state: &dyn TableReader, lease: LeaseId) -> Result<Record, Stop> {
+fn existing(state: &dyn TableReader, lease: LeaseId) -> Result<Record, CallAbort> {
     Ok(Record::read(state, lease)?.ok_or(CallError::LeaseNotFound(lease))?)
 }
 

@@ -1,7 +1,7 @@
 //! How many leases each client and each organization has. Every replica keeps a timer for each lease in memory.
 
 use super::{CLIENT_LEASES_MAX, ORGANIZATION_LEASES_MAX};
-use crate::kv::Stop;
+use crate::kv::CallAbort;
 use crate::registry::{has_stored_switch, stored_organization};
 use crate::rows::{damaged, parse};
 use crate::state_machine::StateView;
@@ -31,7 +31,7 @@ pub(crate) fn count_by_organization(view: &mut dyn StateView) -> Result<(), Stor
 }
 
 /// Counts a new lease of this client, unless that would be one too many.
-pub(super) fn add(view: &mut dyn StateView, client: &ClientEntry) -> Result<(), Stop> {
+pub(super) fn add(view: &mut dyn StateView, client: &ClientEntry) -> Result<(), CallAbort> {
     let mut limits = vec![(client_key(&client.key), CLIENT_LEASES_MAX, CallError::TooManyLeases)];
     if has_stored_switch(&*view, Rules::since(|it| it.limits_organization_leases))? {
         let key = organization_key(&client.organization);

@@ -9,7 +9,7 @@ use conclave_protocol::fixture::{ADMIN, READER, WRITER, key};
 use conclave_protocol::kv::Transaction;
 use conclave_protocol::kv::call::{Call, CallError, LeaseCall, LeaseResponse, Put, Renewal, Txn};
 use conclave_protocol::kv::lease_vote::{VOTE_LEASES_MAX, Vote};
-use conclave_protocol::outcome::{Found, Outcome, Refusal};
+use conclave_protocol::outcome::{Outcome, ReadOutcome, Refusal};
 use conclave_protocol::wire;
 
 const PREFIX: CallError = CallError::Refused(Refusal::Prefix);
@@ -74,7 +74,7 @@ fn a_grant_that_comes_as_a_read_is_not_mistaken_for_the_last_ordered_one() {
     let (mut leasing, grant) = (Leasing::new(), LeaseCall::Grant { lease: None, ttl_s: 9 });
     leasing.lease(ADMIN, grant.clone()).unwrap();
     let found = leasing.ledger.read(&key(ADMIN).public(), &Call::Lease(grant).encode());
-    assert_eq!(found.unwrap(), Found::NotReadOnly);
+    assert_eq!(found.unwrap(), ReadOutcome::NotReadOnly);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use conclave_protocol::kv::call::{KeyRange, LeaseId};
 use conclave_protocol::kv::limits::{ANSWER_BYTES_MAX, BLOCK_ANSWER_BYTES_MAX};
 use conclave_protocol::message::SignedRequest;
 use conclave_protocol::outcome::Outcome;
-use conclave_protocol::past::{Cause, Change, Origin, Place};
+use conclave_protocol::past::{Change, ChangeCause, ChangeOrigin, ChangePlace};
 use conclave_protocol::rules::Rules;
 use conclave_protocol::types::RequestPosition;
 use conclave_protocol::{applications, governance, tagged, wire};
@@ -48,8 +48,14 @@ pub fn changes_in<'a>(
                     KeyChange::Delete => None,
                 },
                 lease: leases.get(step as usize).copied().unwrap_or_default(),
-                place: Place { position, step },
-                origin: Some(Origin { time, signer, organization: None, cause, is_event: false }),
+                place: ChangePlace { position, step },
+                origin: Some(ChangeOrigin {
+                    time,
+                    signer,
+                    organization: None,
+                    cause,
+                    is_event: false,
+                }),
             }
         });
         let unlisted = if is_full { expired } else { Vec::new() };
@@ -58,26 +64,26 @@ pub fn changes_in<'a>(
 }
 
 /// The cause of a request that has changed a key.
-fn cause_of(request: &SignedRequest, result: &[u8]) -> Cause {
+fn cause_of(request: &SignedRequest, result: &[u8]) -> ChangeCause {
     let operations = request.operations().unwrap_or_default();
     if let Some(call) = applications::Request::decode(operations) {
-        return Cause::Call(call.without_key().unwrap_or(call).application.to_owned());
+        return ChangeCause::Call(call.without_key().unwrap_or(call).application.to_owned());
     }
     if tagged::body(tagged::LEASES, operations).is_some() {
-        return Cause::Expiry;
+        return ChangeCause::Expiry;
     }
     if Rules::NEWEST.governs(operations)
         && let Ok(Outcome::Executed(answer)) = wire::decode(result, wire::FRAME_BYTES_MAX)
     {
         match governance::Reply::decode(&answer) {
             Some(governance::Reply::Deployed { proposal, .. }) => {
-                return Cause::Deployment(proposal);
+                return ChangeCause::Deployment(proposal);
             }
             Some(governance::Reply::Recovered { proposal, .. }) => {
-                return Cause::Recovery(proposal);
+                return ChangeCause::Recovery(proposal);
             }
             _ => {}
         }
     }
-    Cause::Write
+    ChangeCause::Write
 }

@@ -19,7 +19,7 @@ use crate::rows::{parse, read};
 use crate::storage::{Durability, Storage, WriteBatch};
 use conclave_crypto::{Digest, mistake};
 use conclave_protocol::kv::call::{KeyRange, LeaseId, PutLease};
-use conclave_protocol::past::{Change, Place};
+use conclave_protocol::past::{Change, ChangePlace};
 use conclave_protocol::table::{StorageError, Table};
 use conclave_protocol::types::{RequestPosition, Sequence};
 use conclave_protocol::wire;
@@ -55,7 +55,7 @@ pub struct Index<S, I = S> {
 /// What the next [write](Index::write) does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[doc(hidden)]
-pub enum Step {
+pub enum IndexStep {
     /// Nothing, since the index has all blocks that it can have now.
     None,
     /// It adds a block.
@@ -79,7 +79,7 @@ struct Put {
 #[derive(Debug, Default)]
 pub struct Scanned {
     /// Each with the place of its last put.
-    pub keys: Vec<(Vec<u8>, Place)>,
+    pub keys: Vec<(Vec<u8>, ChangePlace)>,
     /// The first key that was not looked at.
     pub next: Option<Vec<u8>>,
     /// The work that the scan has taken, in bytes.
@@ -105,7 +105,7 @@ impl<S: Storage, I: Storage> Index<S, I> {
     ///
     /// # Errors
     /// When a read fails.
-    pub fn step(&mut self) -> Result<Step, StorageError> {
+    pub fn step(&mut self) -> Result<IndexStep, StorageError> {
         self.unwritten = None;
         let is_obsolete = if lowest(self.ledger.storage())? > Sequence(1) {
             // A gap may still be filled with the same blocks.
@@ -114,17 +114,17 @@ impl<S: Storage, I: Storage> Index<S, I> {
             && self.last.is_none_or(|(_, hash)| hash == block.header.parent)
         {
             self.unwritten = Some(self.add(&block)?);
-            return Ok(Step::Add);
+            return Ok(IndexStep::Add);
         } else {
             !self.is_same_chain()?
         };
         if !is_obsolete {
-            return Ok(Step::None);
+            return Ok(IndexStep::None);
         }
         let mut write = WriteBatch::default();
         write.delete_range(Table::Meta, ALL.0, ALL.1);
         self.unwritten = Some((write, None));
-        Ok(Step::Clear)
+        Ok(IndexStep::Clear)
     }
 
     /// Writes the rows of the last step, or the puts that the last query has read ahead.
@@ -164,7 +164,7 @@ impl<S: Storage, I: Storage> Index<S, I> {
     }
 
     /// The put at this place, if a listing has read it ahead.
-    pub fn read_ahead(&self, place: Place) -> Result<Option<Change>, StorageError> {
+    pub fn read_ahead(&self, place: ChangePlace) -> Result<Option<Change>, StorageError> {
         read(&*self.storage, Table::Meta, &read_ahead_row(place))
     }
 
@@ -267,7 +267,7 @@ impl<S: Storage, I: Storage> Index<S, I> {
                     continue;
                 }
             }
-            scanned.keys.push((unescaped(KEYS.0, &row), Place { position, step }));
+            scanned.keys.push((unescaped(KEYS.0, &row), ChangePlace { position, step }));
         }
         Ok(scanned)
     }
@@ -292,6 +292,8 @@ fn lease_row(lease: LeaseId, RequestPosition { height, index }: RequestPosition)
     [LEASES.0, &lease.0.to_be_bytes(), &height.0.to_be_bytes(), &index.to_be_bytes()].concat()
 }
 
-fn read_ahead_row(Place { position: RequestPosition { height, index }, step }: Place) -> Vec<u8> {
+fn read_ahead_row(
+    ChangePlace { position: RequestPosition { height, index }, step }: ChangePlace,
+) -> Vec<u8> {
     [READ_AHEAD.0, &height.0.to_be_bytes(), &index.to_be_bytes(), &step.to_be_bytes()].concat()
 }

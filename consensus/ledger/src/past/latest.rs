@@ -3,7 +3,7 @@
 use super::Changed;
 use conclave_protocol::kv::Row;
 use conclave_protocol::kv::call::{LeaseId, PutLease};
-use conclave_protocol::past::{Change, Place};
+use conclave_protocol::past::{Change, ChangePlace};
 use conclave_protocol::types::RequestPosition;
 use std::collections::BTreeMap;
 
@@ -51,7 +51,7 @@ impl Latest {
                 key: key.to_vec(),
                 put: Some((row.version, row.value.to_vec().into())),
                 lease,
-                place: Place::start_of(row.mod_height),
+                place: ChangePlace::start_of(row.mod_height),
                 origin: None,
             },
         };

@@ -9,5 +9,5 @@ mod index;
 mod latest;
 
 pub use block_changes::{Changed, changes_in};
-pub use index::{Index, Scanned, Step};
+pub use index::{Index, IndexStep, Scanned};
 pub use latest::Latest;

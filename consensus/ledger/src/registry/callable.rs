@@ -6,7 +6,7 @@ use crate::state_machine::StateView;
 use conclave_application::host::is_valid_name;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};
-use conclave_protocol::applications::{Kind, Request};
+use conclave_protocol::applications::{Request, RequestKind};
 use conclave_protocol::authorize::{self, Sender};
 use conclave_protocol::governance::extended::{CALLABLE_MAX, LimitedClient};
 use conclave_protocol::governance::{Denial, Reply};
@@ -27,7 +27,7 @@ impl Registry {
     /// The refusal of these operations, if they call an application that this client may not.
     pub(crate) fn refusal_of_call(&self, client: &ClientId, operations: &[u8]) -> Option<Refusal> {
         let allowed = self.callable_by(client)?;
-        let call = Request::decode(operations).filter(|it| it.kind == Kind::Call)?;
+        let call = Request::decode(operations).filter(|it| it.kind == RequestKind::Call)?;
         authorize::call(Some(allowed), call.without_key().unwrap_or(call).application).err()
     }
 

@@ -15,8 +15,8 @@ use conclave_protocol::configuration::Configuration;
 use conclave_protocol::governance::extended::Proposals;
 use conclave_protocol::governance::seals::Seals;
 use conclave_protocol::governance::{
-    Admitted, CLIENTS_PER_PAGE, ClientRow, Denial, EventPrefixes, Governance, Operation,
-    Organization, Overview, QUOTA_HEADROOM, Reply, Step, TEXT_BYTES_MAX,
+    Admitted, CLIENTS_PER_PAGE, ClientRow, ConfigStep, Denial, EventPrefixes, Governance,
+    Operation, Organization, Overview, QUOTA_HEADROOM, Reply, TEXT_BYTES_MAX,
 };
 use conclave_protocol::join::Join;
 use conclave_protocol::membership::{ClientEntry, Member, Role};
@@ -367,7 +367,8 @@ impl Update<'_> {
 
     /// Checks that a key may become an owner's. One key may own several replicas.
     pub(super) fn check_owner_key(&self, key: &PublicKey) -> Result<(), Denial> {
-        let is_next = |step: &Step| matches!(step, Step::Update { key: next, .. } if next == key);
+        let is_next =
+            |step: &ConfigStep| matches!(step, ConfigStep::Update { key: next, .. } if next == key);
         let taken = self.clients.contains_key(key)
             || self.replicas().any(|member| member.key == *key)
             || self.state.pending.iter().any(|pending| is_next(&pending.step))

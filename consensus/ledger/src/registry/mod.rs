@@ -1,6 +1,6 @@
 //! The registry: organizations, clients, members, and the state of governance.
 //!
-//! Replicated state in [`Table::Registry`], written from genesis at height 0. It changes when a [`Change`] in a block
+//! Replicated state in [`Table::Registry`], written from genesis at height 0. It changes when a [`BatchChange`] in a block
 //! takes effect, and from cluster version 2 on by the operations of [`governance`](conclave_protocol::governance). It is small, so
 //! the executor holds all of it parsed, except for evidence, names, published keys and revoked clients.
 //!
@@ -56,7 +56,7 @@ use conclave_protocol::governance::EventPrefixes;
 use conclave_protocol::governance::extended::Proposals;
 use conclave_protocol::governance::seals::Seals;
 use conclave_protocol::membership::{ClientEntry, Genesis, Membership};
-use conclave_protocol::message::{Change, Rejoin};
+use conclave_protocol::message::{BatchChange, Rejoin};
 use conclave_protocol::quorum::Faults;
 use conclave_protocol::registry_keys::{
     CLIENT, DEPLOYED, EVENT_PREFIXES, FORMER_CLIENT, client_key, former_client_key, row_key,
@@ -225,15 +225,17 @@ impl Registry {
     #[must_use]
     pub fn decide(
         &self,
-        change: &Change,
+        change: &BatchChange,
         timestamp: Timestamp,
         rejoin_interval_ms: u64,
         cluster: &Digest,
     ) -> Option<Membership> {
         let takes_effect = match change {
-            Change::Rejoin(rejoin) => self.accepts(rejoin, timestamp, rejoin_interval_ms, cluster),
-            Change::Version(_) => false,
-            Change::Configure(configure) => {
+            BatchChange::Rejoin(rejoin) => {
+                self.accepts(rejoin, timestamp, rejoin_interval_ms, cluster)
+            }
+            BatchChange::Version(_) => false,
+            BatchChange::Configure(configure) => {
                 self.governed.as_ref()?.acceptable().contains(configure)
             }
         };
@@ -269,19 +271,19 @@ impl Registry {
     pub fn apply(
         &mut self,
         view: &mut dyn StateView,
-        change: &Change,
+        change: &BatchChange,
         next: Membership,
         height: Sequence,
         timestamp: Timestamp,
     ) {
-        if let Change::Rejoin(signed) = change {
+        if let BatchChange::Rejoin(signed) = change {
             let replica = signed.value.replica;
             assert!(next.members == self.membership.members, "a Rejoin never changes the members");
             let key = row_key(REJOIN, &replica.0.to_be_bytes());
             view.set(Table::Registry, key, Some(timestamp.0.to_le_bytes().to_vec()));
             self.rejoins.insert(replica, timestamp);
         }
-        if let (Change::Configure(configure), Some(governed)) = (change, &mut self.governed) {
+        if let (BatchChange::Configure(configure), Some(governed)) = (change, &mut self.governed) {
             let before = Arc::clone(&governed.configuration);
             governed.configuration = Arc::new(before.after(change));
             self.membership_digest = governed.configuration.members_digest;
@@ -294,7 +296,7 @@ impl Registry {
     pub(crate) fn switch(
         &mut self,
         view: &mut dyn StateView,
-        change: &Change,
+        change: &BatchChange,
         (before, faults): (&Configuration, Faults),
         height: Sequence,
     ) -> bool {

@@ -7,8 +7,8 @@ use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};
 use conclave_protocol::governance::extended::ListedMotion;
 use conclave_protocol::governance::{
-    Closed, Closing, Denial, EVIDENCE_BYTES_MAX, Motion, OPEN_PROPOSALS_MAX, PROPOSAL_LIFE_MS,
-    Proposal, Reply, Step,
+    Closed, Closing, ConfigStep, Denial, EVIDENCE_BYTES_MAX, Motion, OPEN_PROPOSALS_MAX,
+    PROPOSAL_LIFE_MS, Proposal, Reply,
 };
 use conclave_protocol::registry_keys::row_key;
 use conclave_protocol::table::Table;
@@ -207,7 +207,7 @@ impl Update<'_> {
             Motion::RemoveOrganization { name } => self.check_removal_of_organization(name),
             Motion::SetLimit { name, value } => {
                 check_text(name)?;
-                self.check_step(&Step::Limit { name: name.clone(), value: *value })
+                self.check_step(&ConfigStep::Limit { name: name.clone(), value: *value })
             }
             Motion::SetOwner { replica, owner } => self.check_owner(*replica, &owner.value),
             Motion::ReservePrefix { application, prefix } => {
@@ -252,7 +252,7 @@ impl Update<'_> {
                 self.set_organization(&name, prefixes, quota, owner.map(|join| join.value.key));
             }
             Motion::RemoveOrganization { name } => self.remove_organization(name),
-            Motion::SetLimit { name, value } => self.enqueue(Step::Limit { name, value }),
+            Motion::SetLimit { name, value } => self.enqueue(ConfigStep::Limit { name, value }),
             Motion::SetOwner { replica, owner } => self.set_owner(replica, owner.value.key),
             Motion::ReservePrefix { application, prefix } => self.reserve(application, prefix),
             // The executor carries these out, since they change the store.

@@ -6,7 +6,8 @@ use conclave_crypto::keys::PublicKey;
 use conclave_crypto::signature::Signed;
 use conclave_crypto::{mistake, reached};
 use conclave_protocol::governance::{
-    Admitted, DAY_MS, Denial, LEARNER_LIFE_MS, LEARNERS_MAX, Pending, Reply, Seating, Step,
+    Admitted, ConfigStep, DAY_MS, Denial, LEARNER_LIFE_MS, LEARNERS_MAX, PendingChange, Reply,
+    Seating,
 };
 use conclave_protocol::join::Join;
 use conclave_protocol::membership::Member;
@@ -53,7 +54,7 @@ impl Update<'_> {
         let learner = self.state.learners.get_mut(&replica).ok_or(Denial::NoChange)?;
         learner.expires.take().ok_or(Denial::NoChange)?;
         reached!("a learner is ready");
-        self.enqueue(Step::Promote(replica));
+        self.enqueue(ConfigStep::Promote(replica));
         Ok(Reply::Done)
     }
 
@@ -69,12 +70,12 @@ impl Update<'_> {
         if self.is_removed(replica) {
             return Err(Denial::InProgress(replica));
         }
-        self.check_step(&Step::Remove { replica, concentrates })
+        self.check_step(&ConfigStep::Remove { replica, concentrates })
     }
 
     pub(super) fn remove(&mut self, replica: ReplicaId, concentrates: bool) {
         if self.is_voter(replica) {
-            self.enqueue(Step::Remove { replica, concentrates });
+            self.enqueue(ConfigStep::Remove { replica, concentrates });
         } else {
             self.remove_learner(replica);
         }
@@ -103,8 +104,7 @@ impl Update<'_> {
         if next == present {
             return Err(Denial::NoChange);
         }
-        let updates =
-            |step: &Step| matches!(step, Step::Update { replica: id, .. } if *id == replica);
+        let updates = |step: &ConfigStep| matches!(step, ConfigStep::Update { replica: id, .. } if *id == replica);
         if self.state.pending.iter().any(|pending| updates(&pending.step)) {
             return Err(Denial::InProgress(replica));
         }
@@ -117,7 +117,7 @@ impl Update<'_> {
             self.retire_replaced_key(&present, &next);
         } else {
             let Member { key, address, client_address, .. } = next;
-            self.enqueue(Step::Update { replica, key, address, client_address });
+            self.enqueue(ConfigStep::Update { replica, key, address, client_address });
         }
         Ok(Reply::Done)
     }
@@ -180,11 +180,12 @@ impl Update<'_> {
         let configuration = self.configuration.clone();
         let voters = &configuration.members;
         let at = self.state.pending.iter().position(|pending| pending.number == number);
-        let Pending { step, .. } = self.state.pending.remove(at.expect("the change was pending"));
-        if let Step::Promote(id) = step
+        let PendingChange { step, .. } =
+            self.state.pending.remove(at.expect("the change was pending"));
+        if let ConfigStep::Promote(id) = step
             && let Some(step) = self.rest_of_promotion(id)
         {
-            self.state.pending.insert(0, Pending { number, step });
+            self.state.pending.insert(0, PendingChange { number, step });
         }
         if before != voters {
             self.state.leavers = before.iter().filter(|it| !voters.contains(it)).cloned().collect();
@@ -198,17 +199,17 @@ impl Update<'_> {
     }
 
     /// Ends a promotion, or returns the second step of a replacement that takes two epochs.
-    fn rest_of_promotion(&mut self, id: ReplicaId) -> Option<Step> {
+    fn rest_of_promotion(&mut self, id: ReplicaId) -> Option<ConfigStep> {
         if !self.is_voter(id) {
             reached!("a replacement removes the old voter first");
             self.state.learners.get_mut(&id)?.seating = Seating::Voter;
-            return Some(Step::Promote(id));
+            return Some(ConfigStep::Promote(id));
         }
         reached!("a learner is promoted");
         let Seating::Replacing(replica) = self.state.learners.remove(&id)?.seating else {
             return None;
         };
-        self.is_voter(replica).then_some(Step::Remove { replica, concentrates: false })
+        self.is_voter(replica).then_some(ConfigStep::Remove { replica, concentrates: false })
     }
 
     pub(super) fn void_misfit_replicas(&mut self) {
@@ -230,13 +231,13 @@ impl Update<'_> {
         late.into_iter().for_each(|id| self.remove_learner(id));
     }
 
-    pub(super) fn check_step(&self, step: &Step) -> Result<(), Denial> {
+    pub(super) fn check_step(&self, step: &ConfigStep) -> Result<(), Denial> {
         self.rules().step(self.state, step).map(drop)
     }
 
-    pub(super) fn enqueue(&mut self, step: Step) {
+    pub(super) fn enqueue(&mut self, step: ConfigStep) {
         self.state.pending_count += 1;
-        self.state.pending.push(Pending { number: self.state.pending_count, step });
+        self.state.pending.push(PendingChange { number: self.state.pending_count, step });
     }
 
     fn check_learner(&self, learner: &Admitted) -> Result<(), Denial> {
@@ -255,8 +256,7 @@ impl Update<'_> {
     }
 
     fn is_removed(&self, voter: ReplicaId) -> bool {
-        let removes =
-            |step: &Step| matches!(step, Step::Remove { replica, .. } if *replica == voter);
+        let removes = |step: &ConfigStep| matches!(step, ConfigStep::Remove { replica, .. } if *replica == voter);
         self.state.pending.iter().any(|pending| removes(&pending.step))
     }
 

@@ -3,7 +3,7 @@
 use super::governed::Governed;
 use conclave_crypto::mistake;
 use conclave_protocol::configuration::Configuration;
-use conclave_protocol::governance::{Admitted, Denial, Governance, Seating, Step};
+use conclave_protocol::governance::{Admitted, ConfigStep, Denial, Governance, Seating};
 use conclave_protocol::limits::{self, LIMIT_KEYS, REPLICAS_MAX};
 use conclave_protocol::membership::{Limits, Member};
 use conclave_protocol::message::Configure;
@@ -38,16 +38,16 @@ pub(super) struct StepRules<'a> {
 
 impl StepRules<'_> {
     /// The ways in which a change may end this epoch: one, or two for a replacement that takes two epochs.
-    pub(super) fn step(self, state: &Governance, step: &Step) -> Result<Vec<Next>, Denial> {
+    pub(super) fn step(self, state: &Governance, step: &ConfigStep) -> Result<Vec<Next>, Denial> {
         let Configuration { members, limits, .. } = self.configuration;
         match step {
-            Step::Promote(id) => {
+            ConfigStep::Promote(id) => {
                 self.promotion(state.learners.get(id).ok_or(Denial::UnknownReplica(*id))?)
             }
-            Step::Remove { replica, concentrates } => {
+            ConfigStep::Remove { replica, concentrates } => {
                 Ok(vec![self.voters(without(members, *replica)?, *concentrates)?])
             }
-            Step::Update { replica, key, address, client_address } => {
+            ConfigStep::Update { replica, key, address, client_address } => {
                 let mut members = members.clone();
                 let member = members.iter_mut().find(|member| member.id == *replica);
                 let member = member.ok_or(Denial::NotVoter(*replica))?;
@@ -56,7 +56,9 @@ impl StepRules<'_> {
                 member.client_address.clone_from(client_address);
                 Ok(vec![(members, Limits::clone(limits))])
             }
-            Step::Limit { name, value } => Ok(vec![(members.clone(), self.limit(name, *value)?)]),
+            ConfigStep::Limit { name, value } => {
+                Ok(vec![(members.clone(), self.limit(name, *value)?)])
+            }
         }
     }
 

@@ -56,12 +56,12 @@ pub struct ClientRecord {
     /// How many sessions it has opened.
     pub opened: u64,
     /// The open sessions, by id; at most [`Rules::sessions_max`].
-    pub open: Vec<Opened>,
+    pub open: Vec<OpenSession>,
 }
 
 /// An open session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Opened {
+pub struct OpenSession {
     /// Its id.
     pub session: SessionId,
     /// The request that opened it: the same bytes get the same answer while it is open.
@@ -72,7 +72,7 @@ pub struct Opened {
 
 /// The record of a request under its number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Recorded {
+struct RequestRecord {
     number: u64,
     place: RequestPosition,
     request: Digest,
@@ -84,7 +84,7 @@ struct Session {
     fence: u64,
     used: RequestPosition,
     /// The recorded requests, by page number and within a page by request number. No page is empty.
-    pages: BTreeMap<u64, Vec<Recorded>>,
+    pages: BTreeMap<u64, Vec<RequestRecord>>,
     /// The numbers of the pages that this block changed.
     changed: BTreeSet<u64>,
 }
@@ -147,7 +147,8 @@ impl SessionTable {
         let row = view.get(Table::Sessions, &client_key(&client))?;
         let mut record = parse_client(row.as_deref())?;
         if !is_next_session(session, record.opened) {
-            let same = |open: &Opened| open.session == session && open.request == request.digest();
+            let same =
+                |open: &OpenSession| open.session == session && open.request == request.digest();
             return Ok(if record.open.iter().any(same) {
                 reached!("an OpenSession that comes again gets its session again");
                 Ok(session)
@@ -166,7 +167,7 @@ impl SessionTable {
             self.close(view, client, record.open.remove(at).session)?;
         }
         record.opened = session.0;
-        record.open.push(Opened { session, request: request.digest(), place });
+        record.open.push(OpenSession { session, request: request.digest(), place });
         view.set(Table::Sessions, client_key(&client).to_vec(), Some(wire::encode(&record)));
         self.hot.insert((client, session), Session { used: place, ..Session::default() });
         self.touched.insert((client, session));
@@ -199,7 +200,7 @@ impl SessionTable {
         &mut self,
         view: &dyn StateView,
         client: ClientId,
-        open: &[Opened],
+        open: &[OpenSession],
     ) -> Result<usize, StorageError> {
         let mut longest = (RequestPosition { height: Sequence(u64::MAX), index: u32::MAX }, 0);
         for (at, opened) in open.iter().enumerate() {
@@ -288,7 +289,7 @@ impl SessionTable {
         let session = self.hot.get_mut(&(client, session)).expect("admitted just before");
         let page = session.pages.entry(number / PAGE_NUMBERS).or_default();
         let at = page.partition_point(|recorded| recorded.number < number);
-        page.insert(at, Recorded { number, place, request: request.digest() });
+        page.insert(at, RequestRecord { number, place, request: request.digest() });
         session.changed.insert(number / PAGE_NUMBERS);
         self.records += 1;
     }
@@ -393,13 +394,13 @@ impl Session {
     }
 
     /// The record of the request that used this number, whatever its body was: a number executes only once.
-    fn executed_with_number(&self, number: u64, request: &SignedRequest) -> Option<&Recorded> {
+    fn executed_with_number(&self, number: u64, request: &SignedRequest) -> Option<&RequestRecord> {
         self.find(number)
             .filter(|_| !mistake!("duplicate-executed"))
             .filter(|it| !mistake!("conflict-executed") || it.request == request.digest())
     }
 
-    fn find(&self, number: u64) -> Option<&Recorded> {
+    fn find(&self, number: u64) -> Option<&RequestRecord> {
         let page = self.pages.get(&(number / PAGE_NUMBERS))?;
         let at = page.binary_search_by_key(&number, |recorded| recorded.number).ok()?;
         page.get(at)
@@ -482,9 +483,9 @@ fn parse_head(row: &[u8]) -> Result<(u64, RequestPosition), StorageError> {
     Ok((number_at(row, 0), place_at(row, 8)))
 }
 
-fn encode_page(page: &[Recorded]) -> Vec<u8> {
+fn encode_page(page: &[RequestRecord]) -> Vec<u8> {
     let mut row = Vec::with_capacity(page.len() * RECORD_BYTES);
-    for Recorded { number, place, request } in page {
+    for RequestRecord { number, place, request } in page {
         row.extend_from_slice(&number.to_le_bytes());
         row.extend_from_slice(&place.height.0.to_le_bytes());
         row.extend_from_slice(&place.index.to_le_bytes());
@@ -493,7 +494,7 @@ fn encode_page(page: &[Recorded]) -> Vec<u8> {
     row
 }
 
-fn parse_page(row: &[u8]) -> Result<Vec<Recorded>, StorageError> {
+fn parse_page(row: &[u8]) -> Result<Vec<RequestRecord>, StorageError> {
     let (records, rest) = row.as_chunks::<RECORD_BYTES>();
     if !rest.is_empty() || records.is_empty() || records.len() > PAGE_NUMBERS as usize {
         return Err(corrupt("a session's page"));
@@ -503,7 +504,7 @@ fn parse_page(row: &[u8]) -> Result<Vec<Recorded>, StorageError> {
         .map(|record| {
             let mut request = [0; 32];
             request.copy_from_slice(&record[20..]);
-            Recorded {
+            RequestRecord {
                 number: number_at(record, 0),
                 place: place_at(record, 8),
                 request: Digest::from_bytes(request),

@@ -34,6 +34,6 @@ mod writer;
 
 pub use error::SnapshotError;
 pub use format::FORMAT;
-pub use reader::{Part, Summary, read};
+pub use reader::{SnapshotPart, Summary, read};
 pub use restore::restore;
 pub use writer::{Chunks, SnapshotWriter, of_replay};

@@ -3,11 +3,11 @@
 use super::error::{SnapshotError, invalid};
 use super::format::{self, RECORD_BYTES_MAX, Records};
 use crate::blocks::{BLOCK_BYTES_MAX, Chain, StoredBlock};
-use crate::staging::table::Expected;
+use crate::staging::table::ExpectedHash;
 use conclave_crypto::digest::{Digest, Hasher};
 use conclave_protocol::epoch_chain::{ChainError, EpochChain, EpochLink};
 use conclave_protocol::membership::Genesis;
-use conclave_protocol::message::{Change, EpochEnd};
+use conclave_protocol::message::{BatchChange, EpochEnd};
 use conclave_protocol::state_trie::{Node, Position, leaf_digest, value_digest};
 use conclave_protocol::table::{StorageError, Table};
 use conclave_protocol::transfer_target::TransferTarget;
@@ -17,7 +17,7 @@ use std::io::Read;
 
 /// A part of a snapshot, as [`read`] passes it on.
 #[derive(Clone, Copy, Debug)]
-pub enum Part<'a> {
+pub enum SnapshotPart<'a> {
     /// The proven end of an epoch.
     EpochEnd(&'a EpochEnd),
     /// The block after which the ledger has the state; only where replicas sign nothing.
@@ -43,7 +43,7 @@ pub struct Summary {
     pub bytes: u64,
 }
 
-type Sink<'a> = &'a mut dyn FnMut(Part<'_>) -> Result<(), StorageError>;
+type Sink<'a> = &'a mut dyn FnMut(SnapshotPart<'_>) -> Result<(), StorageError>;
 
 /// Reads a snapshot to its end, checks it, and passes each part to `sink`. `input` should be buffered.
 ///
@@ -128,7 +128,7 @@ fn prove_target(
             return Err(invalid("its block is not the one of its state"));
         }
         chain.block(&block, Some(certificate)).map_err(invalid)?;
-        sink(Part::Block(&block))?;
+        sink(SnapshotPart::Block(&block))?;
     }
     end.map_or(Ok(()), |end| pass_end(&end, &chain, sink))?;
     Ok(version)
@@ -152,7 +152,7 @@ fn read_end(
     version: &mut ClusterVersion,
 ) -> Result<EpochEnd, SnapshotError> {
     let end: EpochEnd = records.value(RECORD_BYTES_MAX)?;
-    if let Some(Change::Version(switch)) = &end.batch.change {
+    if let Some(BatchChange::Version(switch)) = &end.batch.change {
         *version = switch.version;
     }
     if *version > ClusterVersion::NEWEST {
@@ -169,7 +169,7 @@ fn pass_end(end: &EpochEnd, chain: &Chain<'_>, sink: Sink<'_>) -> Result<(), Sna
             "the end of epoch {epoch} names other members than its batch"
         )));
     }
-    Ok(sink(Part::EpochEnd(end))?)
+    Ok(sink(SnapshotPart::EpochEnd(end))?)
 }
 
 /// Reads the trie that has this root, and adds its leaves to a set.
@@ -179,7 +179,7 @@ fn read_trie(
     set: &mut SetHash,
     sink: Sink<'_>,
 ) -> Result<(), SnapshotError> {
-    let mut due = vec![(Position::default(), Expected::Root(root))];
+    let mut due = vec![(Position::default(), ExpectedHash::Root(root))];
     while let Some((position, expected)) = due.pop() {
         let bytes = records.next(RECORD_BYTES_MAX)?;
         let node = Node::decode(bytes)
@@ -187,7 +187,7 @@ fn read_trie(
             .filter(|node| expected.holds(node.summary()) && node.belongs_at(&position).is_ok())
             .ok_or_else(|| invalid(format!("node {position} is not that of its state root")))?;
         if position.depth() == 0 {
-            sink(Part::Rows(node.summary().count))?;
+            sink(SnapshotPart::Rows(node.summary().count))?;
         }
         match node {
             Node::Page(leaves) => {
@@ -195,11 +195,13 @@ fn read_trie(
             }
             Node::Inner(inner) => {
                 for (nibble, child) in (0..16).zip(inner.children).rev() {
-                    due.extend(child.map(|child| (position.child(nibble), Expected::Child(child))));
+                    due.extend(
+                        child.map(|child| (position.child(nibble), ExpectedHash::Child(child))),
+                    );
                 }
             }
         }
-        sink(Part::Node(&position, bytes))?;
+        sink(SnapshotPart::Node(&position, bytes))?;
     }
     Ok(())
 }
@@ -224,7 +226,7 @@ fn read_rows(
         key.clone_into(&mut last.1);
         set.add(table as u8, key, &leaf_digest(table as u8, key, &value_digest(value)));
         keys += u64::from(table == Table::Store);
-        sink(Part::Row(table, key, value))?;
+        sink(SnapshotPart::Row(table, key, value))?;
     }
     Ok(keys)
 }

@@ -1,7 +1,7 @@
 //! Makes a ledger of a snapshot.
 
 use super::error::{SnapshotError, invalid};
-use super::reader::{Part, Summary, read};
+use super::reader::{SnapshotPart, Summary, read};
 use crate::blocks::{FillError, META_FORMAT, epoch_end_key, format_of};
 use crate::executor::{Executor, OpenError};
 use crate::kv::KeyValueStore;
@@ -54,13 +54,13 @@ pub fn restore<S: Storage>(
     }
     let summary = read(input, genesis, known, secret, &mut |part| {
         match part {
-            Part::EpochEnd(end) => {
+            SnapshotPart::EpochEnd(end) => {
                 batch.put(Table::Checkpoints, epoch_end_key(end.header.epoch), wire::encode(end));
             }
-            Part::Node(position, node) => batch.put(Table::Trie, position.key(), node),
-            Part::Row(table, key, value) => batch.put(table, key, value),
-            Part::Block(stored) => block = Some(stored.clone()),
-            Part::Rows(_) => {}
+            SnapshotPart::Node(position, node) => batch.put(Table::Trie, position.key(), node),
+            SnapshotPart::Row(table, key, value) => batch.put(table, key, value),
+            SnapshotPart::Block(stored) => block = Some(stored.clone()),
+            SnapshotPart::Rows(_) => {}
         }
         bytes += batch.writes.last().map_or(0, Write::bytes);
         if bytes < WRITE_BYTES {

@@ -1,6 +1,6 @@
 //! Reading the staged nodes of a small subtree in one pass, since a swap needs them all.
 
-use super::table::{Expected, proven_node};
+use super::table::{ExpectedHash, proven_node};
 use crate::storage::Snapshot;
 use conclave_protocol::state_trie::{Node, Position};
 use conclave_protocol::table::{StorageError, Table};
@@ -27,10 +27,10 @@ impl StagedNodes {
         &mut self,
         reader: &dyn Snapshot,
         position: &Position,
-        expected: &Expected,
+        expected: &ExpectedHash,
     ) -> Result<Option<Node>, StorageError> {
         let key = position.key();
-        let is_small = matches!(expected, Expected::Child(child) if child.count <= ROWS_MAX);
+        let is_small = matches!(expected, ExpectedHash::Child(child) if child.count <= ROWS_MAX);
         if is_small && !self.top.as_ref().is_some_and(|top| key.starts_with(top)) {
             self.read_ahead(reader, &key)?;
         }

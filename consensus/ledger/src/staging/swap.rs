@@ -15,7 +15,7 @@
 use super::own_state::{LocalNode, LocalState};
 use super::read_ahead::StagedNodes;
 use super::row_list::ListCursor;
-use super::table::{Expected, is_value_of, staged_value_key};
+use super::table::{ExpectedHash, is_value_of, staged_value_key};
 use crate::storage::{Snapshot, Write, WriteBatch};
 use conclave_crypto::digest::Digest;
 use conclave_protocol::state_trie::{
@@ -56,7 +56,7 @@ pub enum SwapStep {
     Last(WriteBatch),
 }
 
-enum Task {
+enum SwapTask {
     /// Find out whether the rows were fetched in key order.
     Begin,
     /// Write the listed rows from here on.
@@ -65,7 +65,7 @@ enum Task {
     /// `None`). Rows in `keep` are not removed.
     Visit {
         position: Position,
-        expected: Option<Expected>,
+        expected: Option<ExpectedHash>,
         own: LocalState,
         keep: Arc<Vec<Digest>>,
     },
@@ -81,7 +81,7 @@ enum Task {
 pub struct Swap {
     target: TransferTarget,
     reader: Arc<dyn Snapshot>,
-    tasks: Vec<Task>,
+    tasks: Vec<SwapTask>,
     batch: WriteBatch,
     bytes: usize,
     marked: bool,
@@ -115,14 +115,14 @@ impl Swap {
 
     fn over(target: TransferTarget, reader: Arc<dyn Snapshot>, marked: bool) -> Self {
         let root = target.state_root();
-        let top = Task::Visit {
+        let top = SwapTask::Visit {
             position: Position::default(),
-            expected: (root != root_digest(None)).then_some(Expected::Root(root)),
+            expected: (root != root_digest(None)).then_some(ExpectedHash::Root(root)),
             own: LocalState::Stored,
             keep: Arc::default(),
         };
         let batch = WriteBatch::default();
-        let (tasks, nodes) = (vec![top, Task::Begin], StagedNodes::default());
+        let (tasks, nodes) = (vec![top, SwapTask::Begin], StagedNodes::default());
         Self { target, reader, tasks, batch, bytes: 0, marked, nodes, listed: false }
     }
 
@@ -139,21 +139,21 @@ impl Swap {
     pub fn next_step(&mut self, bytes_max: usize) -> Result<SwapStep, SwapError> {
         while let Some(task) = self.tasks.pop() {
             match task {
-                Task::Begin => {
+                SwapTask::Begin => {
                     let list = ListCursor::sealed(&*self.reader, &self.target.state_root())?;
                     self.listed = list.is_some();
-                    self.tasks.extend(list.map(Task::Copy));
+                    self.tasks.extend(list.map(SwapTask::Copy));
                     continue;
                 }
-                Task::Copy(cursor) => self.copy(cursor, bytes_max)?,
-                Task::Visit { position, expected: Some(expected), own, keep: _ } => {
+                SwapTask::Copy(cursor) => self.copy(cursor, bytes_max)?,
+                SwapTask::Visit { position, expected: Some(expected), own, keep: _ } => {
                     self.place(position, expected, own)?;
                 }
-                Task::Visit { position, expected: None, own, keep } => {
+                SwapTask::Visit { position, expected: None, own, keep } => {
                     self.clear(position, own, &keep)?;
                 }
-                Task::Put { position, node, rows } => self.put(&position, &node, rows)?,
-                Task::Delete { position } => self.batch.delete(Table::Trie, position.key()),
+                SwapTask::Put { position, node, rows } => self.put(&position, &node, rows)?,
+                SwapTask::Delete { position } => self.batch.delete(Table::Trie, position.key()),
             }
             if self.bytes + self.batch.writes.len() * 64 >= bytes_max && !self.tasks.is_empty() {
                 let mut batch = std::mem::take(&mut self.batch);
@@ -184,7 +184,7 @@ impl Swap {
             self.bytes += row.key.len() + value.len();
             self.batch.put(row.table, row.key, value);
         }
-        self.tasks.push(Task::Copy(cursor));
+        self.tasks.push(SwapTask::Copy(cursor));
         Ok(())
     }
 
@@ -192,14 +192,14 @@ impl Swap {
     fn place(
         &mut self,
         position: Position,
-        expected: Expected,
+        expected: ExpectedHash,
         own: LocalState,
     ) -> Result<(), SwapError> {
         let own = own.look(&*self.reader, &position)?;
         if own.summary().is_some_and(|summary| expected.holds(summary)) {
             // The rows are equal, but belong to an own page higher up. In the target they are a page at this position.
             if let LocalNode::Leaves { leaves, stored: false } = own {
-                self.tasks.push(Task::Put { position, node: Node::Page(leaves), rows: false });
+                self.tasks.push(SwapTask::Put { position, node: Node::Page(leaves), rows: false });
             }
             return Ok(());
         }
@@ -209,13 +209,17 @@ impl Swap {
         match &node {
             Node::Page(leaves) => {
                 let keep = Arc::new(leaves.iter().map(|leaf| leaf.path).collect::<Vec<_>>());
-                self.tasks.push(Task::Put { position: position.clone(), node, rows: !self.listed });
+                self.tasks.push(SwapTask::Put {
+                    position: position.clone(),
+                    node,
+                    rows: !self.listed,
+                });
                 match own {
                     LocalNode::Nothing => {}
                     LocalNode::Leaves { leaves, .. } => self.delete_rows(&leaves, &keep),
                     LocalNode::Inner(inner) => {
                         for (nibble, _) in present(&inner.children) {
-                            self.tasks.push(Task::Visit {
+                            self.tasks.push(SwapTask::Visit {
                                 position: position.child(nibble),
                                 expected: None,
                                 own: LocalState::Stored,
@@ -227,7 +231,7 @@ impl Swap {
             }
             Node::Inner(inner) => {
                 let children = inner.children;
-                self.tasks.push(Task::Put { position: position.clone(), node, rows: false });
+                self.tasks.push(SwapTask::Put { position: position.clone(), node, rows: false });
                 for (nibble, child) in (0u8..).zip(children) {
                     let (below, summary) = own.child(&position, nibble);
                     let nothing = matches!(below, LocalState::Nothing) && child.is_none();
@@ -236,9 +240,9 @@ impl Swap {
                     if nothing || (summary.is_some() && summary == child) {
                         continue;
                     }
-                    self.tasks.push(Task::Visit {
+                    self.tasks.push(SwapTask::Visit {
                         position: position.child(nibble),
-                        expected: child.map(Expected::Child),
+                        expected: child.map(ExpectedHash::Child),
                         own: below,
                         keep: Arc::default(),
                     });
@@ -265,7 +269,7 @@ impl Swap {
             }
             LocalNode::Inner(inner) => {
                 for (nibble, _) in present(&inner.children) {
-                    self.tasks.push(Task::Visit {
+                    self.tasks.push(SwapTask::Visit {
                         position: position.child(nibble),
                         expected: None,
                         own: LocalState::Stored,
@@ -273,7 +277,7 @@ impl Swap {
                     });
                 }
                 let after = self.tasks.len() - inner.children.iter().flatten().count();
-                self.tasks.insert(after, Task::Delete { position });
+                self.tasks.insert(after, SwapTask::Delete { position });
             }
         }
         Ok(())

@@ -17,14 +17,14 @@ use conclave_protocol::table::{StorageError, Table};
 
 /// The proven hash that a fetched node has to match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Expected {
+pub(crate) enum ExpectedHash {
     /// It is the top of a trie with this root.
     Root(Digest),
     /// Its parent has this count and hash for it.
     Child(Child),
 }
 
-impl Expected {
+impl ExpectedHash {
     pub(crate) fn holds(&self, node: Child) -> bool {
         match self {
             Self::Root(root) => root_digest(Some(node)) == *root,
@@ -43,11 +43,11 @@ pub(crate) fn has_values(reader: &dyn Snapshot) -> Result<bool, StorageError> {
 }
 
 /// Decodes a staged node, if it is the expected one. Anything else is left over from an older target.
-pub(crate) fn proven_node(staged: &[u8], expected: &Expected) -> Option<Node> {
+pub(crate) fn proven_node(staged: &[u8], expected: &ExpectedHash) -> Option<Node> {
     Node::decode(staged).ok().filter(|node| is_proven(node, expected))
 }
 
-fn is_proven(node: &Node, expected: &Expected) -> bool {
+fn is_proven(node: &Node, expected: &ExpectedHash) -> bool {
     expected.holds(node.summary()) || mistake!("chunk-unchecked")
 }
 

@@ -1,7 +1,7 @@
 //! Checking that an answer fits the request and is proven.
 
 use super::message::Item;
-use super::task::Task;
+use super::task::SyncTask;
 use crate::staging::row_list::ListedRow;
 use crate::staging::table::is_value_of;
 use conclave_crypto::mistake;
@@ -26,7 +26,7 @@ pub enum Blame {
 
 /// Checks the answer to one task: the node's hash against its parent, and each value against its page. Returns the node
 /// if one was asked for.
-pub(super) fn check(task: &Task, item: &Item) -> Result<Option<Node>, Blame> {
+pub(super) fn check(task: &SyncTask, item: &Item) -> Result<Option<Node>, Blame> {
     let node = match (&task.page, &item.node) {
         (None, Some(bytes)) => Some(check_node(task, bytes)?),
         (Some(_), None) if !item.values.is_empty() => None,
@@ -55,7 +55,7 @@ pub(super) fn check(task: &Task, item: &Item) -> Result<Option<Node>, Blame> {
 }
 
 /// Decodes the node that a task asks for, and checks it against its parent.
-pub(super) fn check_node(task: &Task, bytes: &[u8]) -> Result<Node, Blame> {
+pub(super) fn check_node(task: &SyncTask, bytes: &[u8]) -> Result<Node, Blame> {
     let node = Node::decode(bytes)?;
     if !is_node_of(task, &node) {
         return Err(Blame::Hash);
@@ -73,6 +73,6 @@ pub(super) fn check_row(row: &ListedRow, item: &Item) -> Result<(), Blame> {
 }
 
 /// Whether a node has the proven hash that the task expects.
-fn is_node_of(task: &Task, node: &Node) -> bool {
+fn is_node_of(task: &SyncTask, node: &Node) -> bool {
     task.expected.holds(node.summary()) || mistake!("chunk-unchecked")
 }

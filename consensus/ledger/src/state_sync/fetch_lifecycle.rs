@@ -9,7 +9,8 @@
 
 use super::response_timeout::ResponseTimeout;
 use super::{
-    Blame, OlderAnswer, OlderBlocks, Progress, StateSync, SyncAction, TargetSearch, TransferMessage,
+    Blame, OlderAnswer, OlderBlocks, StateSync, SyncAction, SyncProgress, TargetSearch,
+    TransferMessage,
 };
 use crate::blocks::{height_key, results_key};
 use crate::staging::FetchNumber;
@@ -72,12 +73,12 @@ pub struct Fetched {
     /// The number of the fetch.
     pub number: FetchNumber,
     /// The rows and bytes that were transferred.
-    pub progress: Progress,
+    pub progress: SyncProgress,
     /// The smallest row of the fetched state that this replica's state lacked or had with another value.
     pub difference: Option<(Table, Vec<u8>)>,
 }
 
-enum Step {
+enum FetchPhase {
     Idle,
     /// Asking peers which certified state they serve. The transfer of an earlier target is kept, with what it learned
     /// about the peers.
@@ -93,7 +94,7 @@ pub struct StateFetch {
     chain: EpochChain,
     peers: Vec<ReplicaId>,
     storage: Option<Arc<dyn Snapshot>>,
-    step: Step,
+    step: FetchPhase,
     /// The height of the ledger, if the caller has told it.
     tip: Option<Sequence>,
     /// The number of the fetch under way, or of the last one.
@@ -112,7 +113,7 @@ impl StateFetch {
             chain: EpochChain::of_keys(cluster, members),
             peers: Vec::new(),
             storage: None,
-            step: Step::Idle,
+            step: FetchPhase::Idle,
             tip: None,
             number: FetchNumber::default(),
             ended: FetchNumber::default(),
@@ -133,7 +134,7 @@ impl StateFetch {
         if chain.newest() != self.chain.newest() {
             self.chain.clone_from(chain);
         }
-        if let Step::Asking(search, _) = &mut self.step {
+        if let FetchPhase::Asking(search, _) = &mut self.step {
             search.set_members(chain.members().sizes());
         }
     }
@@ -145,25 +146,25 @@ impl StateFetch {
 
     /// Whether it waits for a peer to name a state.
     pub fn is_asking(&self) -> bool {
-        matches!(self.step, Step::Asking(..))
+        matches!(self.step, FetchPhase::Asking(..))
     }
 
     /// Whether nothing is fetched.
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        matches!(self.step, Step::Idle)
+        matches!(self.step, FetchPhase::Idle)
     }
 
     /// Whether it knows which state to fetch.
     #[must_use]
     pub fn has_target(&self) -> bool {
-        matches!(self.step, Step::Running(..) | Step::Proving(..))
+        matches!(self.step, FetchPhase::Running(..) | FetchPhase::Proving(..))
     }
 
     /// Whether [`Self::poll`] has more to do right now, without any answer.
     #[must_use]
     pub fn is_busy(&self) -> bool {
-        matches!(&self.step, Step::Running(_, sync) if sync.is_busy())
+        matches!(&self.step, FetchPhase::Running(_, sync) if sync.is_busy())
     }
 
     /// Adds a peer that can be asked.
@@ -172,9 +173,9 @@ impl StateFetch {
             self.peers.push(peer);
         }
         match &mut self.step {
-            Step::Running(_, sync) | Step::Asking(_, Some(sync)) => sync.add_peer(peer),
-            Step::Proving(_, _, block) => block.add_peer(peer),
-            Step::Idle | Step::Asking(_, None) => {}
+            FetchPhase::Running(_, sync) | FetchPhase::Asking(_, Some(sync)) => sync.add_peer(peer),
+            FetchPhase::Proving(_, _, block) => block.add_peer(peer),
+            FetchPhase::Idle | FetchPhase::Asking(_, None) => {}
         }
     }
 
@@ -183,9 +184,11 @@ impl StateFetch {
         self.peers.retain(|other| *other != peer);
         self.timeouts.remove(&peer);
         match &mut self.step {
-            Step::Running(_, sync) | Step::Asking(_, Some(sync)) => sync.remove_peer(peer),
-            Step::Proving(_, _, block) => block.remove_peer(peer),
-            Step::Idle | Step::Asking(_, None) => {}
+            FetchPhase::Running(_, sync) | FetchPhase::Asking(_, Some(sync)) => {
+                sync.remove_peer(peer)
+            }
+            FetchPhase::Proving(_, _, block) => block.remove_peer(peer),
+            FetchPhase::Idle | FetchPhase::Asking(_, None) => {}
         }
     }
 
@@ -198,21 +201,22 @@ impl StateFetch {
         now_ms: u64,
     ) -> Option<Vec<FetchAction>> {
         let enough = match &self.step {
-            Step::Asking(search, _) => search.least() >= least,
-            Step::Running(_, sync) => sync.target().height() >= least,
-            Step::Proving(_, fetched, _) => fetched.target.height() >= least,
-            Step::Idle => false,
+            FetchPhase::Asking(search, _) => search.least() >= least,
+            FetchPhase::Running(_, sync) => sync.target().height() >= least,
+            FetchPhase::Proving(_, fetched, _) => fetched.target.height() >= least,
+            FetchPhase::Idle => false,
         };
         if enough || number == self.ended {
             return None;
         }
         let before = match self.end_step() {
-            Step::Running(_, sync) => Some(sync),
-            Step::Asking(_, sync) => sync,
-            Step::Proving(..) | Step::Idle => None,
+            FetchPhase::Running(_, sync) => Some(sync),
+            FetchPhase::Asking(_, sync) => sync,
+            FetchPhase::Proving(..) | FetchPhase::Idle => None,
         };
         self.number = number;
-        self.step = Step::Asking(TargetSearch::new(least, self.chain.members().sizes()), before);
+        self.step =
+            FetchPhase::Asking(TargetSearch::new(least, self.chain.members().sizes()), before);
         let mut actions = Vec::new();
         self.ask(now_ms, &mut actions);
         Some(actions)
@@ -224,15 +228,15 @@ impl StateFetch {
     }
 
     /// Ends the current step, and keeps what it learned about the peers for the next one.
-    fn end_step(&mut self) -> Step {
+    fn end_step(&mut self) -> FetchPhase {
         match &self.step {
-            Step::Running(_, sync) | Step::Asking(_, Some(sync)) => {
+            FetchPhase::Running(_, sync) | FetchPhase::Asking(_, Some(sync)) => {
                 self.timeouts.extend(sync.timeouts());
             }
-            Step::Proving(_, _, block) => self.timeouts.extend(block.timeouts()),
-            Step::Idle | Step::Asking(_, None) => {}
+            FetchPhase::Proving(_, _, block) => self.timeouts.extend(block.timeouts()),
+            FetchPhase::Idle | FetchPhase::Asking(_, None) => {}
         }
-        std::mem::replace(&mut self.step, Step::Idle)
+        std::mem::replace(&mut self.step, FetchPhase::Idle)
     }
 
     /// Does what is due at this time. To be called every few hundred milliseconds, and at once while [`Self::is_busy`].
@@ -242,18 +246,18 @@ impl StateFetch {
     pub fn poll(&mut self, now_ms: u64) -> Result<Vec<FetchAction>, StorageError> {
         let mut actions = Vec::new();
         match &mut self.step {
-            Step::Idle => {}
-            Step::Asking(search, _) => {
+            FetchPhase::Idle => {}
+            FetchPhase::Asking(search, _) => {
                 if search.is_due(now_ms) {
                     self.ask(now_ms, &mut actions);
                 }
             }
-            Step::Running(_, sync) => {
+            FetchPhase::Running(_, sync) => {
                 let done = sync.poll(now_ms)?;
                 self.follow(done, now_ms, &mut actions);
                 self.give_up_if_few_serve(now_ms, &mut actions);
             }
-            Step::Proving(..) => self.ask_for_block(now_ms, &mut actions),
+            FetchPhase::Proving(..) => self.ask_for_block(now_ms, &mut actions),
         }
         Ok(actions)
     }
@@ -272,34 +276,34 @@ impl StateFetch {
     ) -> Result<Vec<FetchAction>, StorageError> {
         let mut actions = Vec::new();
         match (&mut self.step, message) {
-            (Step::Asking(..), TransferMessage::Target(Some(target))) => {
+            (FetchPhase::Asking(..), TransferMessage::Target(Some(target))) => {
                 self.target(from, *target, &mut actions);
                 self.choose(now_ms, reader, &mut actions)?;
             }
-            (Step::Asking(search, _), TransferMessage::Target(None)) => {
+            (FetchPhase::Asking(search, _), TransferMessage::Target(None)) => {
                 search.denies(from);
                 self.give_up_if_hopeless(&mut actions);
                 self.choose(now_ms, reader, &mut actions)?;
             }
-            (Step::Asking(search, Some(sync)), message)
+            (FetchPhase::Asking(search, Some(sync)), message)
                 if message.carries_state() && sync.target().height() >= search.least() =>
             {
                 let done = sync.on_message(from, message, now_ms)?;
                 self.resume_if_served();
                 self.follow(done, now_ms, &mut actions);
             }
-            (Step::Running(_, sync), message) => {
+            (FetchPhase::Running(_, sync), message) => {
                 let done = sync.on_message(from, message, now_ms)?;
                 self.follow(done, now_ms, &mut actions);
             }
-            (Step::Proving(..), message) => self.prove(from, message, now_ms, &mut actions),
-            (Step::Idle | Step::Asking(..), _) => {}
+            (FetchPhase::Proving(..), message) => self.prove(from, message, now_ms, &mut actions),
+            (FetchPhase::Idle | FetchPhase::Asking(..), _) => {}
         }
         Ok(actions)
     }
 
     fn ask(&mut self, now_ms: u64, actions: &mut Vec<FetchAction>) {
-        if let Step::Asking(search, sync) = &mut self.step {
+        if let FetchPhase::Asking(search, sync) = &mut self.step {
             let slow = sync.as_ref().is_some_and(|sync| sync.expects_late_answer(now_ms));
             search.ask(&self.peers, slow, now_ms);
         }
@@ -311,26 +315,27 @@ impl StateFetch {
 
     /// Goes on with the last target if a late answer has shown that a peer serves it after all.
     fn resume_if_served(&mut self) {
-        self.step = match std::mem::replace(&mut self.step, Step::Idle) {
-            Step::Asking(search, Some(sync)) if !sync.is_starved() => {
+        self.step = match std::mem::replace(&mut self.step, FetchPhase::Idle) {
+            FetchPhase::Asking(search, Some(sync)) if !sync.is_starved() => {
                 reached!("a late answer resumes a transfer");
-                Step::Running(search, sync)
+                FetchPhase::Running(search, sync)
             }
-            other @ (Step::Idle | Step::Asking(..) | Step::Running(..) | Step::Proving(..)) => {
-                other
-            }
+            other @ (FetchPhase::Idle
+            | FetchPhase::Asking(..)
+            | FetchPhase::Running(..)
+            | FetchPhase::Proving(..)) => other,
         };
     }
 
     fn give_up_if_hopeless(&self, actions: &mut Vec<FetchAction>) {
-        if matches!(&self.step, Step::Asking(search, _) if search.is_hopeless()) {
+        if matches!(&self.step, FetchPhase::Asking(search, _) if search.is_hopeless()) {
             actions.push(FetchAction::Unserved(self.number));
         }
     }
 
     /// A peer names its newest certified state; the certificate is believed, never the peer.
     fn target(&mut self, from: ReplicaId, target: TransferTarget, actions: &mut Vec<FetchAction>) {
-        let Step::Asking(search, _) = &mut self.step else { return };
+        let FetchPhase::Asking(search, _) = &mut self.step else { return };
         if !search.takes(from, target.height()) {
             return self.give_up_if_hopeless(actions);
         }
@@ -347,13 +352,15 @@ impl StateFetch {
         reader: impl FnOnce() -> Result<Arc<dyn Snapshot>, StorageError>,
         actions: &mut Vec<FetchAction>,
     ) -> Result<(), StorageError> {
-        let Step::Asking(search, _) = &mut self.step else { return Ok(()) };
+        let FetchPhase::Asking(search, _) = &mut self.step else { return Ok(()) };
         let takes_any = self.tip.is_some_and(|tip| search.least() == tip.next());
         let compares = takes_any && self.chain.members().faults().replicas_may_lie();
         let Some((from, target)) = search.choose(compares) else { return Ok(()) };
         let height = target.height();
         let reader = reader()?;
-        if let Step::Asking(mut search, before) = std::mem::replace(&mut self.step, Step::Idle) {
+        if let FetchPhase::Asking(mut search, before) =
+            std::mem::replace(&mut self.step, FetchPhase::Idle)
+        {
             search.took(from, now_ms);
             let sync = match before {
                 Some(mut sync) => {
@@ -369,7 +376,7 @@ impl StateFetch {
                     Box::new(sync.numbered_from(now_ms << 20).with_timeouts(&self.timeouts))
                 }
             };
-            self.step = Step::Running(search, sync);
+            self.step = FetchPhase::Running(search, sync);
             actions.push(FetchAction::Chosen { from, height });
         }
         Ok(())
@@ -383,7 +390,7 @@ impl StateFetch {
                     actions.push(FetchAction::Blame { peer, what });
                 }
                 SyncAction::Stage(batch) => {
-                    if let Step::Running(search, sync) = &mut self.step
+                    if let FetchPhase::Running(search, sync) = &mut self.step
                         && std::mem::take(&mut sync.received)
                     {
                         search.progressed();
@@ -398,7 +405,7 @@ impl StateFetch {
 
     /// Searches another state if all peers that may serve this one may be faulty.
     fn give_up_if_few_serve(&mut self, now_ms: u64, actions: &mut Vec<FetchAction>) {
-        if let Step::Running(search, sync) = &mut self.step
+        if let FetchPhase::Running(search, sync) = &mut self.step
             && search.gives_up(sync.servers(now_ms), now_ms)
         {
             sync.give_up();
@@ -407,20 +414,22 @@ impl StateFetch {
     }
 
     fn search_again(&mut self, now_ms: u64, actions: &mut Vec<FetchAction>) {
-        match std::mem::replace(&mut self.step, Step::Idle) {
-            Step::Running(mut search, sync) => {
+        match std::mem::replace(&mut self.step, FetchPhase::Idle) {
+            FetchPhase::Running(mut search, sync) => {
                 search.failed();
-                self.step = Step::Asking(search, Some(sync));
+                self.step = FetchPhase::Asking(search, Some(sync));
                 self.ask(now_ms, actions);
             }
-            other @ (Step::Idle | Step::Asking(..) | Step::Proving(..)) => self.step = other,
+            other @ (FetchPhase::Idle | FetchPhase::Asking(..) | FetchPhase::Proving(..)) => {
+                self.step = other
+            }
         }
     }
 
     /// Ends a transfer whose whole state is staged: completes the fetch, or asks for the proof of the state's block
     /// first.
     fn staged(&mut self, now_ms: u64, actions: &mut Vec<FetchAction>) {
-        let Step::Running(search, sync) = self.end_step() else { return };
+        let FetchPhase::Running(search, sync) = self.end_step() else { return };
         let fetched = Box::new(Fetched {
             target: sync.target().clone(),
             number: self.number,
@@ -433,7 +442,7 @@ impl StateFetch {
         let mut block = OlderBlocks::default().numbered_from(now_ms << 20);
         self.peers.iter().for_each(|peer| block.add_peer(*peer));
         let block = block.with_timeouts(&self.timeouts);
-        self.step = Step::Proving(search, fetched, block);
+        self.step = FetchPhase::Proving(search, fetched, block);
         self.ask_for_block(now_ms, actions);
     }
 
@@ -443,14 +452,14 @@ impl StateFetch {
     }
 
     fn ask_for_block(&mut self, now_ms: u64, actions: &mut Vec<FetchAction>) {
-        let Step::Proving(_, fetched, block) = &mut self.step else { return };
+        let FetchPhase::Proving(_, fetched, block) = &mut self.step else { return };
         if let Some((to, message)) = block.poll(fetched.target.height(), now_ms) {
             actions.push(FetchAction::Send { to, message });
         } else if block.is_exhausted()
-            && let Step::Proving(search, ..) = self.end_step()
+            && let FetchPhase::Proving(search, ..) = self.end_step()
         {
             reached!("no peer proves the block of a fetched state");
-            self.step = Step::Asking(search, None);
+            self.step = FetchPhase::Asking(search, None);
             self.ask(now_ms, actions);
         }
     }
@@ -465,7 +474,7 @@ impl StateFetch {
         now_ms: u64,
         actions: &mut Vec<FetchAction>,
     ) {
-        let Step::Proving(_, fetched, block) = &mut self.step else { return };
+        let FetchPhase::Proving(_, fetched, block) = &mut self.step else { return };
         let header = &fetched.target.header;
         let found = match block.on_message(from, message, now_ms) {
             OlderAnswer::Nothing => return self.ask_for_block(now_ms, actions),
@@ -485,7 +494,7 @@ impl StateFetch {
         batch.put(Table::Bodies, key, found.batch.bytes());
         batch.put(Table::Commits, key, found.certificate);
         actions.push(FetchAction::Stage(batch));
-        if let Step::Proving(_, fetched, _) = self.end_step() {
+        if let FetchPhase::Proving(_, fetched, _) = self.end_step() {
             self.complete(fetched, actions);
         }
     }

@@ -1,7 +1,7 @@
 //! Unanswered requests to peers, and what each peer's answers tell about it.
 
 use super::response_timeout::ResponseTimeout;
-use super::task::Part;
+use super::task::MissingPart;
 use conclave_protocol::types::ReplicaId;
 
 /// The most unanswered requests to all peers together, without the late ones.
@@ -19,7 +19,7 @@ pub(super) struct PendingRequest {
     pub(super) due_ms: u64,
     /// The parts that were asked for; `None` for each one that another peer has sent meanwhile, or that belongs to an
     /// earlier target.
-    pub(super) tasks: Vec<Option<Part>>,
+    pub(super) tasks: Vec<Option<MissingPart>>,
     /// Whether the parts are to be asked for, or were asked for, in another request too.
     pub(super) shared: bool,
 }
@@ -31,7 +31,7 @@ impl PendingRequest {
     }
 
     /// Copies of the missing parts, for a request to another peer.
-    pub(super) fn share(&mut self) -> Vec<Part> {
+    pub(super) fn share(&mut self) -> Vec<MissingPart> {
         self.shared = true;
         self.tasks.iter().flatten().cloned().collect()
     }

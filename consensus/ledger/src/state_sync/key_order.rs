@@ -12,7 +12,7 @@
 //! that is not proven, and a false part exposes its sender at once.
 
 use super::message::{ROWS_MAX, TRANSFER_BYTES_MAX};
-use super::task::Part;
+use super::task::MissingPart;
 use crate::staging::row_list::{self, KEYS_BYTES_MAX, ListCursor, ListedRow};
 use crate::staging::table;
 use crate::storage::{Snapshot, WriteBatch};
@@ -92,8 +92,8 @@ impl KeyOrder {
     }
 
     /// Whether [`Self::refill`] has rows to look at for this queue.
-    pub(super) fn can_refill(&self, queue: &[Part]) -> bool {
-        let key_bytes = queue.iter().filter_map(Part::row).map(|row| row.key.len());
+    pub(super) fn can_refill(&self, queue: &[MissingPart]) -> bool {
+        let key_bytes = queue.iter().filter_map(MissingPart::row).map(|row| row.key.len());
         matches!(&self.pass, Pass::Rows(cursor) if !cursor.is_at_end())
             && queue.len() < ROWS_MAX
             && key_bytes.sum::<usize>() < KEYS_BYTES_MAX
@@ -101,7 +101,7 @@ impl KeyOrder {
 
     /// Adds the next listed rows to a queue that is taken from its end. Returns how many of them were staged before, and
     /// are left out.
-    pub(super) fn refill(&mut self, queue: &mut Vec<Part>) -> Result<u64, StorageError> {
+    pub(super) fn refill(&mut self, queue: &mut Vec<MissingPart>) -> Result<u64, StorageError> {
         let (true, Pass::Rows(cursor), Some(storage)) =
             (self.can_refill(queue), &mut self.pass, &self.storage)
         else {
@@ -111,7 +111,7 @@ impl KeyOrder {
         let listed = rows.len();
         rows.retain(|(_, staged)| staged.is_none());
         let skipped = listed - rows.len();
-        queue.splice(0..0, rows.into_iter().rev().map(|(row, _)| Part::Row(row)));
+        queue.splice(0..0, rows.into_iter().rev().map(|(row, _)| MissingPart::Row(row)));
         Ok(skipped as u64)
     }
 

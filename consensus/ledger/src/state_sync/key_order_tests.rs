@@ -46,7 +46,7 @@ impl<'a> Run<'a> {
         self.storage.write(batch, Durability::Buffered).ok()
     }
 
-    fn fetch(&mut self) -> Option<Progress> {
+    fn fetch(&mut self) -> Option<SyncProgress> {
         let ids = (0..self.peers.len() as u16).map(ReplicaId);
         let (target, reader) = (target_of(self.server, 9), self.storage.snapshot().unwrap());
         let storage: Arc<dyn Snapshot> = self.storage.clone();
@@ -102,9 +102,9 @@ impl<'a> Run<'a> {
     }
 
     /// Does what a node does after it starts. `None` if it was killed.
-    fn install(&mut self) -> Option<Progress> {
+    fn install(&mut self) -> Option<SyncProgress> {
         let interrupted = Swap::interrupted(self.storage.snapshot().unwrap()).unwrap();
-        let progress = if interrupted.is_some() { Progress::default() } else { self.fetch()? };
+        let progress = if interrupted.is_some() { SyncProgress::default() } else { self.fetch()? };
         let mut swap = interrupted.unwrap_or_else(|| self.swap());
         loop {
             match swap.next_step(6000).unwrap() {

@@ -6,9 +6,9 @@ use super::key_order::KeyOrder;
 use super::message::{TransferMessage, WANTS_MAX};
 use super::received::Received;
 use super::response_timeout::ResponseTimeout;
-use super::task::{Along, MissingValues, Part, Task};
+use super::task::{Along, MissingPart, MissingValues, SyncTask};
 use crate::staging::own_state::{LocalNode, LocalState};
-use crate::staging::table::{Expected, is_value_of, proven_node, staged_value_key};
+use crate::staging::table::{ExpectedHash, is_value_of, proven_node, staged_value_key};
 use crate::storage::{Snapshot, WriteBatch};
 use conclave_crypto::reached;
 use conclave_protocol::state_trie::{Leaf, Node, Position, replicated, root_digest};
@@ -48,7 +48,7 @@ pub enum SyncAction {
 
 /// The progress of a transfer.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Progress {
+pub struct SyncProgress {
     /// Rows of the target; 0 until its top node is known.
     pub rows: u64,
     /// Rows that were equal here already, or staged before.
@@ -67,9 +67,9 @@ pub struct Progress {
 pub struct StateSync {
     target: TransferTarget,
     pub(super) reader: Arc<dyn Snapshot>,
-    pub(super) tasks: Vec<Task>,
+    pub(super) tasks: Vec<SyncTask>,
     /// Parts for which a peer has to be asked.
-    pub(super) remote: Vec<Part>,
+    pub(super) remote: Vec<MissingPart>,
     key_order: KeyOrder,
     /// Whether a peer has sent a part since this was last reset. Unlike changes to the list, that shows progress.
     pub(super) received: bool,
@@ -78,7 +78,7 @@ pub struct StateSync {
     pub(super) late: BTreeMap<u64, PendingRequest>,
     pub(super) peers: BTreeMap<ReplicaId, Peer>,
     pub(super) next_id: u64,
-    pub(super) progress: Progress,
+    pub(super) progress: SyncProgress,
     difference: Option<(Table, Vec<u8>)>,
     finished: bool,
     /// Whether nothing is asked, because no peer is known to serve the target.
@@ -107,7 +107,7 @@ impl StateSync {
             late: BTreeMap::new(),
             peers: peers.into_iter().map(|peer| (peer, Peer::default())).collect(),
             next_id: 1,
-            progress: Progress::default(),
+            progress: SyncProgress::default(),
             difference: None,
             finished: false,
             starved: false,
@@ -172,13 +172,13 @@ impl StateSync {
         // Late answers no longer bring parts, but still tell how long the peers need.
         self.late.append(&mut self.flights);
         self.late.values_mut().for_each(|request| request.tasks.fill_with(|| None));
-        self.progress = Progress::default();
+        self.progress = SyncProgress::default();
         self.finished = false;
         for peer in self.peers.values_mut() {
             (peer.flights, peer.served) = (0, false);
         }
         let root = self.target.state_root();
-        let top = Task::node(Position::default(), Expected::Root(root), LocalState::Stored);
+        let top = SyncTask::node(Position::default(), ExpectedHash::Root(root), LocalState::Stored);
         // The trie of an empty state has no top node.
         self.tasks = if root == root_digest(None) { Vec::new() } else { vec![top] };
     }
@@ -191,7 +191,7 @@ impl StateSync {
 
     /// The progress so far.
     #[must_use]
-    pub fn progress(&self) -> Progress {
+    pub fn progress(&self) -> SyncProgress {
         self.progress
     }
 
@@ -320,7 +320,7 @@ impl StateSync {
     }
 
     /// Settles a part without a peer, if it is equal in this replica's state or was staged before.
-    fn look(&mut self, mut task: Task) -> Result<(), StorageError> {
+    fn look(&mut self, mut task: SyncTask) -> Result<(), StorageError> {
         let own = task.own.clone().look(&*self.reader, &task.position)?;
         if let Some(summary) = own.summary()
             && task.expected.holds(summary)
@@ -343,7 +343,7 @@ impl StateSync {
                 task.along = Along::Subtree;
             }
         }
-        self.remote.push(Part::Trie(task));
+        self.remote.push(MissingPart::Trie(task));
         Ok(())
     }
 
@@ -370,8 +370,8 @@ impl StateSync {
                         self.progress.skipped += child.count;
                         continue;
                     }
-                    let expected = Expected::Child(child);
-                    self.tasks.push(Task::node(position.child(nibble), expected, below));
+                    let expected = ExpectedHash::Child(child);
+                    self.tasks.push(SyncTask::node(position.child(nibble), expected, below));
                 }
                 return Ok(None);
             }

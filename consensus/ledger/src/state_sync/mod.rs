@@ -55,7 +55,7 @@ pub use message::{
     BLOCKS_MAX, Item, PART_BYTES_MAX, ROWS_MAX, RowWant, TRANSFER_BYTES_MAX, TransferMessage,
     TransferRequest, WANTS_MAX, Want,
 };
-pub use missing_parts::{Progress, StateSync, SyncAction};
+pub use missing_parts::{StateSync, SyncAction, SyncProgress};
 pub use older_blocks::{OlderAnswer, OlderBlocks};
 pub use pins::{PIN_MS_MAX, Pins};
 pub use serve_parts::{serve, serve_blocks};

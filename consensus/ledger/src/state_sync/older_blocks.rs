@@ -40,7 +40,7 @@ struct Peer {
     lacking: bool,
 }
 
-struct Asked {
+struct BlockRequestInFlight {
     id: u64,
     peer: ReplicaId,
     at: Sequence,
@@ -51,7 +51,7 @@ struct Asked {
 }
 
 /// A block that arrives in parts. Only one peer can complete it, because the certificates of peers differ.
-struct Parts {
+struct PartialBlock {
     peer: ReplicaId,
     at: Sequence,
     bytes: Vec<u8>,
@@ -78,10 +78,10 @@ pub struct OlderBlocks {
     peers: BTreeMap<ReplicaId, Peer>,
     /// The highest missing block; `None` while it is not known, since the last answer is not stored yet.
     missing: Option<Sequence>,
-    asked: Option<Asked>,
+    asked: Option<BlockRequestInFlight>,
     /// Requests that were not answered in time.
-    late: VecDeque<Asked>,
-    parts: Option<Parts>,
+    late: VecDeque<BlockRequestInFlight>,
+    parts: Option<PartialBlock>,
     next_id: u64,
     not_before_ms: u64,
     /// Every peer has at least this long to answer, whatever its earlier answers took.
@@ -166,7 +166,8 @@ impl OlderBlocks {
         let known = self.peers.entry(peer).or_default();
         known.last_asked = id;
         let due_ms = now_ms.saturating_add(known.timeout.wait_ms().max(self.patience_ms));
-        self.asked = Some(Asked { id, peer, at: missing, offset, sent_ms: now_ms, due_ms });
+        self.asked =
+            Some(BlockRequestInFlight { id, peer, at: missing, offset, sent_ms: now_ms, due_ms });
         Some((peer, TransferMessage::AskBlocks { id, at: missing, offset }))
     }
 
@@ -211,7 +212,7 @@ impl OlderBlocks {
     /// Records that blocks arrived, in time or late. If a late answer can bring the missing block, its request takes
     /// the place of the open one.
     fn answered(&mut self, id: u64, from: ReplicaId, now_ms: u64) {
-        let is_answered = |asked: &Asked| asked.id == id && asked.peer == from;
+        let is_answered = |asked: &BlockRequestInFlight| asked.id == id && asked.peer == from;
         let late = self.late.iter().position(is_answered).and_then(|at| self.late.remove(at));
         let Some(asked) = late.as_ref().or(self.asked.as_ref().filter(|it| is_answered(it))) else {
             return;
@@ -220,7 +221,7 @@ impl OlderBlocks {
             peer.timeout.answered(now_ms.saturating_sub(asked.sent_ms));
             (peer.lacking, peer.rest_until_ms) = (false, 0);
         }
-        let is_useful = |late: &Asked| {
+        let is_useful = |late: &BlockRequestInFlight| {
             let continues = self.parts.as_ref().is_none_or(|parts| parts.peer == from);
             self.missing == Some(late.at) && continues && late.offset == self.parts_of(from)
         };
@@ -254,10 +255,12 @@ impl OlderBlocks {
         now_ms: u64,
     ) -> OlderAnswer {
         let (id, found) = match message {
-            TransferMessage::Blocks { id, blocks } => (id, Found::Blocks(blocks)),
-            TransferMessage::Part { id, total, bytes } => (id, Found::Part(total, bytes)),
-            TransferMessage::Unavailable { id } => (id, Found::None),
-            TransferMessage::Busy { id } => (id, Found::Later),
+            TransferMessage::Blocks { id, blocks } => (id, OlderBlocksReply::Blocks(blocks)),
+            TransferMessage::Part { id, total, bytes } => {
+                (id, OlderBlocksReply::Part(total, bytes))
+            }
+            TransferMessage::Unavailable { id } => (id, OlderBlocksReply::None),
+            TransferMessage::Busy { id } => (id, OlderBlocksReply::Later),
             TransferMessage::AskTarget
             | TransferMessage::Target(_)
             | TransferMessage::Request(_)
@@ -270,30 +273,31 @@ impl OlderBlocks {
             | TransferMessage::Chunk { .. }
             | TransferMessage::AskBlocks { .. } => return OlderAnswer::Nothing,
         };
-        if matches!(found, Found::Blocks(_) | Found::Part(..)) {
+        if matches!(found, OlderBlocksReply::Blocks(_) | OlderBlocksReply::Part(..)) {
             self.answered(id, from, now_ms);
         }
         let open = self.asked.as_ref().filter(|asked| asked.id == id && asked.peer == from);
         let Some(at) = open.map(|asked| asked.at) else { return OlderAnswer::Nothing };
         let blocks = match found {
-            Found::None => {
+            OlderBlocksReply::None => {
                 self.lacks(now_ms);
                 return OlderAnswer::Nothing;
             }
-            Found::Later => {
+            OlderBlocksReply::Later => {
                 self.parts.take_if(|parts| now_ms >= parts.since_ms.saturating_add(PART_MS_MAX));
                 self.back_off(BUSY_MS, now_ms);
                 return OlderAnswer::Nothing;
             }
-            Found::Blocks(blocks) => {
+            OlderBlocksReply::Blocks(blocks) => {
                 blocks.iter().map(|bytes| StoredBlock::decode(bytes)).collect::<Result<_, _>>()
             }
-            Found::Part(total, bytes) => match self.part(from, at, total, &bytes) {
+            OlderBlocksReply::Part(total, bytes) => match self.part(from, at, total, &bytes) {
                 Some(whole) if whole.len() as u64 == total => {
                     StoredBlock::decode(&whole).map(|block| vec![block])
                 }
                 Some(whole) => {
-                    self.parts = Some(Parts { peer: from, at, bytes: whole, since_ms: now_ms });
+                    self.parts =
+                        Some(PartialBlock { peer: from, at, bytes: whole, since_ms: now_ms });
                     self.asked = None;
                     return OlderAnswer::Nothing;
                 }
@@ -328,7 +332,7 @@ impl OlderBlocks {
     }
 }
 
-enum Found {
+enum OlderBlocksReply {
     Blocks(Vec<serde_bytes::ByteBuf>),
     Part(u64, serde_bytes::ByteBuf),
     /// This peer does not have it.

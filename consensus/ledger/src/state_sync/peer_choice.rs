@@ -9,7 +9,7 @@
 use super::in_flight::{FLIGHTS_MAX, LATE_MAX, PendingRequest};
 use super::missing_parts::{StateSync, SyncAction};
 use super::request::next_request;
-use super::task::Part;
+use super::task::MissingPart;
 use conclave_crypto::reached;
 use conclave_protocol::types::ReplicaId;
 use std::collections::BTreeSet;
@@ -95,12 +95,16 @@ impl StateSync {
 
     /// Removes parts that have arrived from the queue and from all other requests. `shared` tells whether their own
     /// request was shared.
-    pub(super) fn settle<'a>(&mut self, shared: bool, parts: impl Iterator<Item = &'a Part>) {
+    pub(super) fn settle<'a>(
+        &mut self,
+        shared: bool,
+        parts: impl Iterator<Item = &'a MissingPart>,
+    ) {
         // Of all copies of a part, only the newest is not in a shared request.
         if !shared && !self.flights.values().chain(self.late.values()).any(|it| it.shared) {
             return;
         }
-        let arrived: BTreeSet<_> = parts.map(Part::id).collect();
+        let arrived: BTreeSet<_> = parts.map(MissingPart::id).collect();
         self.remote.retain(|other| !arrived.contains(&other.id()));
         for request in self.flights.values_mut().chain(self.late.values_mut()) {
             for slot in &mut request.tasks {

@@ -2,7 +2,7 @@
 
 use super::check::{Blame, check, check_row};
 use super::message::Item;
-use super::task::Part;
+use super::task::MissingPart;
 use conclave_protocol::state_trie::Node;
 use serde_bytes::ByteBuf;
 
@@ -28,13 +28,13 @@ impl Received {
     }
 
     /// Checks the item, and returns its node if it has one. The nodes below are checked as they are reached.
-    pub(super) fn check(&self, part: &Part) -> Result<Option<Node>, Blame> {
+    pub(super) fn check(&self, part: &MissingPart) -> Result<Option<Node>, Blame> {
         if !self.below.is_empty() && part.subtree_rows().is_none() {
             return Err(Blame::Answer);
         }
         match part {
-            Part::Trie(task) => check(task, &self.item),
-            Part::Row(row) => check_row(row, &self.item).map(|()| None),
+            MissingPart::Trie(task) => check(task, &self.item),
+            MissingPart::Row(row) => check_row(row, &self.item).map(|()| None),
         }
     }
 }

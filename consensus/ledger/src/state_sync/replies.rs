@@ -4,7 +4,7 @@ use super::check::{Blame, check_node};
 use super::message::Item;
 use super::missing_parts::{StateSync, SyncAction};
 use super::received::Received;
-use super::task::{Part, Task};
+use super::task::{MissingPart, SyncTask};
 use crate::staging::own_state::LocalState;
 use crate::staging::table::staged_value_key;
 use crate::storage::WriteBatch;
@@ -46,12 +46,12 @@ impl StateSync {
         let mut batch = WriteBatch::default();
         for (part, node, Received { item, below }) in proven {
             match part {
-                Part::Trie(task) => {
+                MissingPart::Trie(task) => {
                     let others = self.tasks.len();
                     self.accept(task, node, item, &mut batch)?;
                     what = what.or(self.accept_below(others, below, &mut batch)?);
                 }
-                Part::Row(row) => {
+                MissingPart::Row(row) => {
                     for (_, value) in item.values {
                         self.stage_value(row.staged_key(), value, &mut batch);
                     }
@@ -88,12 +88,12 @@ impl StateSync {
     /// Stages a checked part and adds the tasks that follow from it.
     fn accept(
         &mut self,
-        task: Task,
+        task: SyncTask,
         node: Option<Node>,
         item: Item,
         batch: &mut WriteBatch,
     ) -> Result<(), StorageError> {
-        let Task { position, expected, own, page, .. } = task;
+        let SyncTask { position, expected, own, page, .. } = task;
         let (leaves, mut missing) = match (node, page) {
             (Some(node), _) => {
                 let bytes = item.node.unwrap_or_default().into_vec();
@@ -115,8 +115,8 @@ impl StateSync {
             }
         }
         if missing != 0 {
-            let task = Task::node(position, expected, LocalState::Nothing);
-            self.remote.push(Part::Trie(Task { page: Some((leaves, missing)), ..task }));
+            let task = SyncTask::node(position, expected, LocalState::Nothing);
+            self.remote.push(MissingPart::Trie(SyncTask { page: Some((leaves, missing)), ..task }));
         }
         Ok(())
     }

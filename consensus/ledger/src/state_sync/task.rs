@@ -3,7 +3,7 @@
 use super::message::Want;
 use crate::staging::own_state::LocalState;
 use crate::staging::row_list::ListedRow;
-use crate::staging::table::Expected;
+use crate::staging::table::ExpectedHash;
 use conclave_crypto::digest::Digest;
 use conclave_protocol::state_trie::{Leaf, Position};
 use std::sync::Arc;
@@ -13,9 +13,9 @@ pub(super) type MissingValues = (Arc<Vec<Leaf>>, u16);
 
 /// A node of the target's trie that is still to be looked at or fetched, or values of a page.
 #[derive(Clone)]
-pub(super) struct Task {
+pub(super) struct SyncTask {
     pub(super) position: Position,
-    pub(super) expected: Expected,
+    pub(super) expected: ExpectedHash,
     pub(super) own: LocalState,
     /// The page, once it is known.
     pub(super) page: Option<MissingValues>,
@@ -32,9 +32,9 @@ pub(super) enum Along {
     Subtree,
 }
 
-impl Task {
+impl SyncTask {
     /// The task for a node alone.
-    pub(super) fn node(position: Position, expected: Expected, own: LocalState) -> Self {
+    pub(super) fn node(position: Position, expected: ExpectedHash, own: LocalState) -> Self {
         Self { position, expected, own, page: None, along: Along::Nothing }
     }
 
@@ -50,8 +50,8 @@ impl Task {
 
 /// Something for which a peer has to be asked.
 #[derive(Clone)]
-pub(super) enum Part {
-    Trie(Task),
+pub(super) enum MissingPart {
+    Trie(SyncTask),
     Row(ListedRow),
 }
 
@@ -62,7 +62,7 @@ pub(super) enum PartId<'a> {
     Row(&'a Digest),
 }
 
-impl Part {
+impl MissingPart {
     pub(super) fn id(&self) -> PartId<'_> {
         match self {
             Self::Trie(task) => {
@@ -93,8 +93,10 @@ impl Part {
     /// The number of rows below a node whose whole subtree is missing; `None` for any other part.
     pub(super) fn subtree_rows(&self) -> Option<u64> {
         match self {
-            Self::Trie(Task {
-                along: Along::Subtree, expected: Expected::Child(child), ..
+            Self::Trie(SyncTask {
+                along: Along::Subtree,
+                expected: ExpectedHash::Child(child),
+                ..
             }) => Some(child.count),
             Self::Trie(_) | Self::Row(_) => None,
         }

@@ -183,11 +183,11 @@ impl<'a> Run<'a> {
     }
 
     /// Does what a node does after it starts: finishes an interrupted swap, or fetches and installs the state.
-    fn run(&mut self, target: &TransferTarget, bytes_max: usize) -> Result<Progress, Killed> {
+    fn run(&mut self, target: &TransferTarget, bytes_max: usize) -> Result<SyncProgress, Killed> {
         let snapshot = self.storage.snapshot().unwrap();
         if let Some(swap) = Swap::interrupted(snapshot).unwrap() {
             self.swap(swap, bytes_max)?;
-            return Ok(Progress::default());
+            return Ok(SyncProgress::default());
         }
         let sync = self.fetch(target.clone())?;
         self.storage.sync().unwrap();

@@ -29,7 +29,7 @@ pub(crate) fn update_cached(
     cache: &mut NodeCache,
     changes: impl IntoIterator<Item = (Digest, DirtyLeaf)>,
 ) -> Result<(Digest, WriteBatch), StorageError> {
-    let mut changes: Vec<Change> = changes.into_iter().map(Change::from).collect();
+    let mut changes: Vec<LeafChange> = changes.into_iter().map(LeafChange::from).collect();
     changes.sort_by_key(|change| change.path);
     // The sort is stable, so the last of several changes of one path is the newest. It replaces the others.
     changes.dedup_by(|later, kept| {
@@ -56,12 +56,12 @@ pub(crate) fn update_cached(
     Ok((root, update.batch))
 }
 
-struct Change {
+struct LeafChange {
     path: Digest,
     leaf: Option<Leaf>,
 }
 
-impl From<(Digest, DirtyLeaf)> for Change {
+impl From<(Digest, DirtyLeaf)> for LeafChange {
     fn from((path, dirty): (Digest, DirtyLeaf)) -> Self {
         let DirtyLeaf { table, key, value } = dirty;
         let leaf = value.map(|value| {
@@ -82,7 +82,7 @@ struct Update<'a> {
 
 impl Update<'_> {
     /// Reads the nodes just below the cached ones in one go.
-    fn fetch(&mut self, top: &[u8], changes: &[Change]) -> Result<(), StorageError> {
+    fn fetch(&mut self, top: &[u8], changes: &[LeafChange]) -> Result<(), StorageError> {
         let mut positions: Vec<Position> = changes
             .iter()
             .filter_map(|change| self.cache.first_missing(top, &change.path))
@@ -100,7 +100,7 @@ impl Update<'_> {
         &mut self,
         position: &Position,
         old: Option<Node>,
-        changes: &mut [Change],
+        changes: &mut [LeafChange],
     ) -> Result<Option<Node>, StorageError> {
         match old {
             Some(Node::Inner(inner)) => self.apply_inner(position, inner, changes),
@@ -113,7 +113,7 @@ impl Update<'_> {
         &mut self,
         position: &Position,
         mut inner: Box<Inner>,
-        changes: &mut [Change],
+        changes: &mut [LeafChange],
     ) -> Result<Option<Node>, StorageError> {
         let depth = position.depth();
         let mut touched: Vec<(u8, Option<Child>, Option<Node>)> = Vec::with_capacity(16);
@@ -231,7 +231,7 @@ impl Update<'_> {
 }
 
 /// The leaves of a page after these changes, both in the order of paths.
-fn merge(leaves: Vec<Leaf>, changes: &mut [Change]) -> Vec<Leaf> {
+fn merge(leaves: Vec<Leaf>, changes: &mut [LeafChange]) -> Vec<Leaf> {
     let mut merged = Vec::with_capacity(leaves.len() + changes.len());
     let mut leaves = leaves.into_iter().peekable();
     for change in changes {

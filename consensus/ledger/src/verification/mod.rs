@@ -87,7 +87,7 @@ pub fn verify<S: Storage>(
     };
     let stable = stable_certificate(storage, tip.height)?;
     let chain = Chain::new(genesis, certificate);
-    let mut walk = Walk { storage, chain, transferred, stable, own };
+    let mut walk = ChainWalk { storage, chain, transferred, stable, own };
     if let Err(reason) = walk.reach(first) {
         verified.bad = Some((first, reason));
         return Ok(verified);
@@ -151,7 +151,7 @@ pub fn execute_again<S: Storage, R: Storage, M: StateMachine>(
     Ok(())
 }
 
-struct Walk<'a, S> {
+struct ChainWalk<'a, S> {
     storage: &'a S,
     chain: Chain<'a>,
     transferred: Option<FirstBlock>,
@@ -160,7 +160,7 @@ struct Walk<'a, S> {
     own: Option<(TransferTarget, StateAt)>,
 }
 
-impl<S: Storage> Walk<'_, S> {
+impl<S: Storage> ChainWalk<'_, S> {
     /// Moves the chain to just before the first block. The ends of the earlier epochs prove the members of that block's
     /// epoch.
     fn reach(&mut self, first: Sequence) -> Result<(), String> {

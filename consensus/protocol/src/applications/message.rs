@@ -25,7 +25,7 @@ use serde_bytes::ByteBuf;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request<'a> {
     /// Whether it may write.
-    pub kind: Kind,
+    pub kind: RequestKind,
     /// The application's name. From cluster version 3 on, that of a call may be followed by `#` and an idempotency key.
     /// Earlier versions take the two for an unknown application, and so never run such a call without its key.
     pub application: &'a str,
@@ -35,7 +35,7 @@ pub struct Request<'a> {
 
 /// The two kinds of a [`Request`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Kind {
+pub enum RequestKind {
     /// It may write, and has to be ordered.
     Call,
     /// It only reads, and travels like any other read.
@@ -116,7 +116,7 @@ impl<'a> Request<'a> {
     #[must_use]
     pub fn without_key(&self) -> Option<Self> {
         let (application, _) = self.application.split_once('#')?;
-        (self.kind == Kind::Call).then_some(Self { application, ..*self })
+        (self.kind == RequestKind::Call).then_some(Self { application, ..*self })
     }
 
     /// Whether these operations have the tag of applications.

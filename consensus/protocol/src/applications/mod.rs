@@ -14,4 +14,4 @@ pub use advice::{Advice, DryRun, Inquiry};
 pub use builds::{Build, Version};
 pub use deployments::{Deploy, DeployRun, Deployment, Deployments};
 pub use events::{BadEventId, EventHead, EventId, EventRecord, id_after};
-pub use message::{Answer, Failure, Kind, Request, Write};
+pub use message::{Answer, Failure, Request, RequestKind, Write};

@@ -39,7 +39,7 @@ pub struct EvidenceFile {
 
 /// What an evidence file proves.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Proven {
+pub struct ProvenEvidence {
     /// The replica that signed. Unless the genesis lists its key, its organization is only the voters' word.
     pub culprit: Member,
     /// The fault that is proven.
@@ -75,7 +75,7 @@ impl EvidenceFile {
     ///
     /// # Errors
     /// [`EvidenceError`] that names what fails first. Nobody is accused then.
-    pub fn verify(&self, genesis: &Genesis) -> Result<Proven, EvidenceError> {
+    pub fn verify(&self, genesis: &Genesis) -> Result<ProvenEvidence, EvidenceError> {
         let (expected, found) = (genesis.cluster(), self.cluster);
         if expected != found {
             return Err(EvidenceError::Cluster { expected, found });
@@ -101,7 +101,7 @@ impl EvidenceFile {
         let key = members.key(culprit).ok_or_else(stranger)?;
         let subject = self.evidence.verify(&self.cluster, key)?;
         let member = members.members().iter().find(|member| member.id == culprit);
-        Ok(Proven {
+        Ok(ProvenEvidence {
             culprit: member.ok_or_else(stranger)?.clone(),
             accusation: Accusation::of(&self.evidence, subject),
         })

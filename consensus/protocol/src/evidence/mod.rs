@@ -17,7 +17,7 @@
 //! Tendermint signs its proposal, prevote and precommit as the first three kinds, with the round as the view and zeros as
 //! the digest of nil.
 //!
-//! Such a proof shows guilt as long as at most f replicas are faulty. The [`Verdict`] says what it still shows if more are.
+//! Such a proof shows guilt as long as at most f replicas are faulty. The [`EvidenceVerdict`] says what it still shows if more are.
 //!
 //! In a pair the smaller body comes first, so that one pair has one encoding.
 
@@ -29,8 +29,8 @@ mod tests;
 mod verdict;
 mod words;
 
-pub use self::file::{EVIDENCE_BYTES_MAX, EvidenceFile, Proven};
-pub use self::verdict::Verdict;
+pub use self::file::{EVIDENCE_BYTES_MAX, EvidenceFile, ProvenEvidence};
+pub use self::verdict::EvidenceVerdict;
 
 use crate::epoch_chain::ChainError;
 use crate::kind;

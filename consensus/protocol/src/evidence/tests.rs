@@ -55,7 +55,7 @@ fn file(evidence: Evidence) -> EvidenceFile {
     EvidenceFile { cluster: genesis().cluster(), evidence, epochs: Vec::new() }
 }
 
-fn verify(evidence: Evidence) -> Result<Proven, EvidenceError> {
+fn verify(evidence: Evidence) -> Result<ProvenEvidence, EvidenceError> {
     let file = file(evidence);
     let read = EvidenceFile::from_bytes(&file.to_bytes())?;
     assert_eq!(read, file);

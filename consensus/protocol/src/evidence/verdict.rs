@@ -7,7 +7,7 @@ use std::fmt;
 
 /// The conclusion that a proof allows about its signer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum EvidenceVerdict {
     /// No correct replica signs this while it keeps its journal.
     Guilty,
     /// A correct replica may have signed this, if its ledger was replaced or more than f others are faulty.
@@ -17,22 +17,22 @@ pub enum Verdict {
 impl Accusation {
     /// The weight of a proof of this fault.
     #[must_use]
-    pub fn verdict(&self) -> Verdict {
+    pub fn verdict(&self) -> EvidenceVerdict {
         match (self.kind, self.unfounded) {
             // The victim of a fork signs a height again, once its ledger is rebuilt or replaced.
             (kind::CHECKPOINT | kind::ATTESTATION, _)
                 if !mistake!("victim-of-a-fork-is-guilty") =>
             {
-                Verdict::MustExplain
+                EvidenceVerdict::MustExplain
             }
             // A primary repeats a prepared batch without checking its requests.
-            (kind::PRE_PREPARE, true) => Verdict::MustExplain,
-            _ => Verdict::Guilty,
+            (kind::PRE_PREPARE, true) => EvidenceVerdict::MustExplain,
+            _ => EvidenceVerdict::Guilty,
         }
     }
 }
 
-impl Verdict {
+impl EvidenceVerdict {
     /// Its name in JSON.
     #[must_use]
     pub fn name(self) -> &'static str {
@@ -43,7 +43,7 @@ impl Verdict {
     }
 }
 
-impl fmt::Display for Verdict {
+impl fmt::Display for EvidenceVerdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Guilty => "guilty, unless its journal was lost or restored",

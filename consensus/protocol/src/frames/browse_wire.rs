@@ -3,7 +3,7 @@
 //! Each frame is the byte `B`, with which no other frame begins, and a [`Frame`] in canonical encoding.
 //!
 //! A reply is one replica's word. A client checks it in two steps: the attestations of f+1 replicas prove a header
-//! ([`Query::Attest`]), and a Merkle path leads from each request and its result to that header ([`Entry`]). Every
+//! ([`Query::Attest`]), and a Merkle path leads from each request and its result to that header ([`BlockEntry`]). Every
 //! reply is a page of bounded size, and a client asks again from where a page ends.
 
 use crate::evidence::Accusation;
@@ -117,12 +117,12 @@ pub enum Reply {
         /// The engine's proof that the batch was decided.
         certificate: ByteBuf,
         /// Consecutive requests.
-        entries: Vec<Entry>,
+        entries: Vec<BlockEntry>,
     },
     /// A page of the changes of a key.
     Changes {
         /// The requests, the newest first.
-        entries: Vec<Entry>,
+        entries: Vec<BlockEntry>,
         /// Why the page ends.
         end: PageEnd,
     },
@@ -152,7 +152,7 @@ pub enum Reply {
 
 /// A request of a block with its result and the proof of both.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
+pub struct BlockEntry {
     /// The height of the block.
     pub height: Sequence,
     /// The request.
@@ -236,7 +236,7 @@ impl Reply {
     }
 }
 
-impl Entry {
+impl BlockEntry {
     /// The position that the entry claims.
     #[must_use]
     pub fn position(&self) -> RequestPosition {

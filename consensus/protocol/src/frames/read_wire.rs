@@ -7,7 +7,7 @@ use crate::wire::{self, WireError};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::outcome::Found;
+use crate::outcome::ReadOutcome;
 
 /// The consistency that a read asks for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,17 +36,17 @@ pub struct Question {
 
 /// A replica's answer to a question.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Answer {
+pub struct ReadAnswer {
     /// The token from the question.
     pub token: u64,
     /// The result of the read.
-    pub found: Found,
+    pub found: ReadOutcome,
 }
 
 /// The first byte of these frames. Others begin with the number of their variant, or with a brace.
 const MARK: u8 = b'R';
 
-/// Whether a frame holds a [`Question`] or an [`Answer`].
+/// Whether a frame holds a [`Question`] or an [`ReadAnswer`].
 #[must_use]
 pub fn is_in(frame: &[u8]) -> bool {
     frame.first() == Some(&MARK)

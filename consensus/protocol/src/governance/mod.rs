@@ -9,8 +9,8 @@
 //!
 //! An [`Operation`] is the body of a request with the tag [`GOVERNANCE`](crate::tagged::GOVERNANCE), and a
 //! [`Reply`] the body of its result. A quorum of the voters' owners passes a [`Proposal`]. A decision that changes the
-//! voters or the limits becomes [`Pending`], until the leader orders it as a
-//! [`Change::Configure`](crate::message::Change::Configure), which ends the epoch.
+//! voters or the limits becomes [`PendingChange`], until the leader orders it as a
+//! [`BatchChange::Configure`](crate::message::BatchChange::Configure), which ends the epoch.
 //!
 //! The operations of cluster version 4 are [`extended`] ones. With them an owner makes [`seals`] without a vote, and proposes to configure
 //! an application.
@@ -37,8 +37,8 @@ pub use operation::{FirstKeys, Motion, Notice, Operation, Seating};
 pub use recovery::RecoveryPart;
 pub use reply::{ClientRow, Overview, Reply};
 pub use state::{
-    Admitted, Closed, Closing, Governance, Organization, Ownership, Pending, Proposal, Step,
-    WaitingOwner,
+    Admitted, Closed, Closing, ConfigStep, Governance, Organization, Ownership, PendingChange,
+    Proposal, WaitingOwner,
 };
 
 /// One day, milliseconds of ledger time.

@@ -2,7 +2,7 @@
 
 use super::operation::{Motion, Seating};
 use crate::membership::Member;
-use crate::roster::{Learner, Stage};
+use crate::roster::{Learner, LearnerStage};
 use crate::types::{ClientId, ReplicaId, Timestamp};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::PublicKey;
@@ -25,7 +25,7 @@ pub struct Governance {
     /// The latest closed proposals, the oldest first.
     pub closed: Vec<Closed>,
     /// The changes that wait to be ordered, the oldest first.
-    pub pending: Vec<Pending>,
+    pub pending: Vec<PendingChange>,
     /// How many changes have become pending so far.
     pub pending_count: u64,
     /// The voters that the last change of members removed, and the former entries of those that it altered.
@@ -154,9 +154,9 @@ impl Admitted {
     #[must_use]
     pub fn learner(&self) -> Learner {
         let stage = match (self.seating, self.expires) {
-            (Seating::Observer, _) => Stage::Observing,
-            (Seating::Voter | Seating::Replacing(_), Some(_)) => Stage::CatchingUp,
-            (Seating::Voter | Seating::Replacing(_), None) => Stage::Ready,
+            (Seating::Observer, _) => LearnerStage::Observing,
+            (Seating::Voter | Seating::Replacing(_), Some(_)) => LearnerStage::CatchingUp,
+            (Seating::Voter | Seating::Replacing(_), None) => LearnerStage::Ready,
         };
         Learner { member: self.member.clone(), stage }
     }
@@ -219,16 +219,16 @@ impl fmt::Display for Closing {
 
 /// A decided change of the voters or the limits, which the leader has yet to order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Pending {
+pub struct PendingChange {
     /// The number by which a [`Configure`](crate::message::Configure) names it.
     pub number: u64,
     /// The change.
-    pub step: Step,
+    pub step: ConfigStep,
 }
 
 /// A change of the voters or the limits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Step {
+pub enum ConfigStep {
     /// This learner takes the place for which it was admitted.
     Promote(ReplicaId),
     /// A voter leaves.

@@ -4,8 +4,8 @@
 //! variant never changes. A [`Denial`](super::Denial) may be worded otherwise later, and is therefore not quoted.
 
 use super::{
-    FirstKeys, Motion, Notice, Operation, PREFIXES_MAX, Reply, SETUP_BYTES_MAX, Seating, Step,
-    TEXT_BYTES_MAX, extended,
+    ConfigStep, FirstKeys, Motion, Notice, Operation, PREFIXES_MAX, Reply, SETUP_BYTES_MAX,
+    Seating, TEXT_BYTES_MAX, extended,
 };
 use crate::applications::Deploy;
 use crate::join::Join;
@@ -207,7 +207,7 @@ impl Display for Seating {
     }
 }
 
-impl Display for Step {
+impl Display for ConfigStep {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Self::Promote(replica) => write!(f, "make replica {replica} a voter"),

@@ -17,8 +17,8 @@ mod transaction;
 mod values;
 
 pub use keys::{after, prefix_end};
-pub use row::{Row, Stored};
+pub use row::{Row, StoredValue};
 pub use transaction::{
     Answer, Compare, KeyValue, Operation, OperationResult, Relation, Target, Transaction,
 };
-pub use values::{Examined, HasEntries, HasValues};
+pub use values::{ExaminedKeys, HasEntries, HasValues};

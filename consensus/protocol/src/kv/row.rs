@@ -41,7 +41,7 @@ pub struct Row<'a> {
 
 /// The part of a [`Row`] that transactions see. They call its heights revisions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stored<'a> {
+pub struct StoredValue<'a> {
     /// The height that created the key.
     pub create_revision: u64,
     /// The height that last modified it.
@@ -114,7 +114,7 @@ impl<'a> Row<'a> {
     }
 }
 
-impl<'a> Stored<'a> {
+impl<'a> StoredValue<'a> {
     /// Parses a row.
     ///
     /// # Errors

@@ -13,12 +13,12 @@ pub trait HasValues {
     fn puts_mut(&mut self) -> Vec<(&[u8], &mut Vec<u8>)>;
 
     /// The keys whose values it compares or sorts.
-    fn examined(&self) -> Vec<Examined<'_>>;
+    fn examined(&self) -> Vec<ExaminedKeys<'_>>;
 }
 
 /// Keys whose values a request compares or sorts.
 #[derive(Debug)]
-pub struct Examined<'a> {
+pub struct ExaminedKeys<'a> {
     /// The keys.
     pub keys: KeyRange,
     /// The value with which they are compared; `None` if they are sorted.
@@ -45,10 +45,10 @@ impl HasValues for Transaction {
         }))
     }
 
-    fn examined(&self) -> Vec<Examined<'_>> {
+    fn examined(&self) -> Vec<ExaminedKeys<'_>> {
         Vec::from_iter(self.compares.iter().filter_map(|compare| {
             let Target::Value(value) = &compare.target else { return None };
-            Some(Examined { keys: KeyRange::key(compare.key.as_slice()), value: Some(value) })
+            Some(ExaminedKeys { keys: KeyRange::key(compare.key.as_slice()), value: Some(value) })
         }))
     }
 }
@@ -62,7 +62,7 @@ impl HasValues for Call {
         if let Self::Op(op) = self { op.puts_mut() } else { Vec::new() }
     }
 
-    fn examined(&self) -> Vec<Examined<'_>> {
+    fn examined(&self) -> Vec<ExaminedKeys<'_>> {
         if let Self::Op(op) = self { op.examined() } else { Vec::new() }
     }
 }
@@ -90,14 +90,14 @@ impl HasValues for Op {
         }
     }
 
-    fn examined(&self) -> Vec<Examined<'_>> {
+    fn examined(&self) -> Vec<ExaminedKeys<'_>> {
         match self {
             Self::Range(range) => range.examined(),
             Self::Put(_) | Self::Delete(_) => Vec::new(),
             Self::Txn(txn) => {
                 let compared = txn.compares.iter().filter_map(|compare| {
                     let call::Target::Value(value) = &compare.target else { return None };
-                    Some(Examined { keys: compare.keys.clone(), value: Some(value) })
+                    Some(ExaminedKeys { keys: compare.keys.clone(), value: Some(value) })
                 });
                 compared
                     .chain(txn.then.iter().chain(&txn.otherwise).flat_map(Self::examined))
@@ -116,8 +116,10 @@ impl HasValues for Range {
         Vec::new()
     }
 
-    fn examined(&self) -> Vec<Examined<'_>> {
-        Vec::from_iter(self.has_values().then(|| Examined { keys: self.keys.clone(), value: None }))
+    fn examined(&self) -> Vec<ExaminedKeys<'_>> {
+        Vec::from_iter(
+            self.has_values().then(|| ExaminedKeys { keys: self.keys.clone(), value: None }),
+        )
     }
 }
 

@@ -9,7 +9,7 @@ use serde_bytes::ByteBuf;
 
 /// The place of a change in the ledger. Ordered as executed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Place {
+pub struct ChangePlace {
     /// The request that made it.
     pub position: RequestPosition,
     /// Its number among all changes of that request, from 0.
@@ -27,14 +27,14 @@ pub struct Change {
     /// The lease, as the put has named it.
     pub lease: PutLease,
     /// Where it was made. Without an origin, only the height is known.
-    pub place: Place,
+    pub place: ChangePlace,
     /// `None` for a row of a snapshot.
-    pub origin: Option<Origin>,
+    pub origin: Option<ChangeOrigin>,
 }
 
 /// The author, the time and the cause of a change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Origin {
+pub struct ChangeOrigin {
     /// The time of its block.
     pub time: Timestamp,
     /// The key that signed the request: a client's, an owner's or a replica's, as the cause says.
@@ -42,14 +42,14 @@ pub struct Origin {
     /// The organization, if the signer is a client.
     pub organization: Option<String>,
     /// The kind of request.
-    pub cause: Cause,
+    pub cause: ChangeCause,
     /// Whether an application wrote the key under the prefix of its events.
     pub is_event: bool,
 }
 
 /// The kinds of requests that change keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Cause {
+pub enum ChangeCause {
     /// A client wrote to the store.
     Write,
     /// A client called this application.
@@ -62,7 +62,7 @@ pub enum Cause {
     Expiry,
 }
 
-impl Place {
+impl ChangePlace {
     /// This step of a request.
     #[must_use]
     pub fn new(position: RequestPosition, step: u32) -> Self {
@@ -94,11 +94,11 @@ impl Change {
         organization_of: impl FnOnce(&ClientId) -> Result<Option<String>, E>,
     ) -> Result<(), E> {
         let Some(origin) = &mut self.origin else { return Ok(()) };
-        if matches!(origin.cause, Cause::Write | Cause::Call(_)) {
+        if matches!(origin.cause, ChangeCause::Write | ChangeCause::Call(_)) {
             origin.organization = organization_of(&origin.signer)?;
         }
         // Before the prefix was closed, any writer could put an imitation there.
-        origin.is_event = matches!(origin.cause, Cause::Call(_) | Cause::Deployment(_))
+        origin.is_event = matches!(origin.cause, ChangeCause::Call(_) | ChangeCause::Deployment(_))
             && events.owner_of(&self.key).is_some();
         Ok(())
     }

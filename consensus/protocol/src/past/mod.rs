@@ -3,5 +3,5 @@
 mod change;
 mod selection;
 
-pub use change::{Cause, Change, Origin, Place};
+pub use change::{Change, ChangeCause, ChangeOrigin, ChangePlace};
 pub use selection::{Cursor, Moment, Page, Selection};

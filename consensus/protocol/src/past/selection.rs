@@ -1,6 +1,6 @@
 //! What a reader asks of the past, and the pages in which it gets that.
 
-use super::{Change, Place};
+use super::{Change, ChangePlace};
 use crate::kv::call::KeyRange;
 use crate::types::{RequestPosition, Sequence, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -33,7 +33,7 @@ pub enum Selection {
         /// The keys.
         keys: KeyRange,
         /// The first place.
-        from: Place,
+        from: ChangePlace,
         /// The last block.
         through: Sequence,
     },
@@ -45,7 +45,7 @@ pub enum Cursor {
     /// Of rows.
     Key(ByteBuf),
     /// Of a period.
-    Place(Place),
+    Place(ChangePlace),
 }
 
 /// The beginning of a [`Selection`]. It may be empty although more follows.
@@ -76,7 +76,7 @@ impl Selection {
 
     /// Where a period begins; `None` for rows.
     #[must_use]
-    pub fn first_place(&self) -> Option<Place> {
+    pub fn first_place(&self) -> Option<ChangePlace> {
         if let Self::Period { from, .. } = self { Some(*from) } else { None }
     }
 
@@ -143,8 +143,8 @@ impl Page {
     }
 
     /// A vote belongs to the page that has its first step.
-    fn votes_before<'a>(&'a self, end: Option<&'a Cursor>) -> impl Iterator<Item = Place> {
-        let places = self.full_votes.iter().map(|&position| Place { position, step: 0 });
+    fn votes_before<'a>(&'a self, end: Option<&'a Cursor>) -> impl Iterator<Item = ChangePlace> {
+        let places = self.full_votes.iter().map(|&position| ChangePlace { position, step: 0 });
         places.filter(move |place| end.is_none_or(|end| Cursor::Place(*place) < *end))
     }
 }

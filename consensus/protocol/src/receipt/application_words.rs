@@ -2,7 +2,7 @@
 //! compares them, so they must not change.
 
 use super::quoting::shown;
-use crate::applications::{Answer, Kind, Request, Write};
+use crate::applications::{Answer, Request, RequestKind, Write};
 
 /// Characters shown of a request's or a reply's JSON.
 const JSON_SHOWN_MAX: usize = 1024;
@@ -16,8 +16,8 @@ pub fn asked(operations: &[u8]) -> Option<String> {
         return Request::is_in(operations).then(malformed);
     };
     let verb = match kind {
-        Kind::Call => "call",
-        Kind::Query => "query",
+        RequestKind::Call => "call",
+        RequestKind::Query => "query",
     };
     Some(format!("{verb} {} with {}", shown(application.as_bytes()), shown_json(json)))
 }
@@ -61,19 +61,20 @@ mod tests {
     use super::*;
     use crate::applications::Failure;
 
-    fn request(kind: Kind, json: &str) -> String {
+    fn request(kind: RequestKind, json: &str) -> String {
         asked(&Request { kind, application: "bank", json }.encode()).unwrap()
     }
 
     #[test]
     fn the_words_of_calls_and_their_results_never_change() {
         assert_eq!(
-            request(Kind::Call, "{\"to\":\n\"zoë\u{202e}\u{1b}\"}"),
+            request(RequestKind::Call, "{\"to\":\n\"zoë\u{202e}\u{1b}\"}"),
             r#"call "bank" with {"to":\n"zo\u{eb}\u{202e}\u{1b}"}"#
         );
         let long = format!("query \"bank\" with {}… (2000 bytes)", "1".repeat(1024));
-        assert_eq!(request(Kind::Query, &"1".repeat(2000)), long);
-        let cut_off = &Request { kind: Kind::Call, application: "bank", json: "1" }.encode()[..12];
+        assert_eq!(request(RequestKind::Query, &"1".repeat(2000)), long);
+        let cut_off =
+            &Request { kind: RequestKind::Call, application: "bank", json: "1" }.encode()[..12];
         assert_eq!(asked(cut_off).unwrap(), "12 bytes that are not a call of an application");
         let writes = vec![
             Write { key: b"bank/a".to_vec(), put: Some((2, b"70".to_vec().into())) },

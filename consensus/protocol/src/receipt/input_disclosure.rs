@@ -11,7 +11,7 @@
 use super::disclosure::{read_proof, stored};
 use super::json::{Outline, embedded, hex_bytes, parse, pretty};
 use super::{AnyReceipt, Facts, ProofFault, ReceiptError};
-use crate::applications::{Answer, Kind, Request};
+use crate::applications::{Answer, Request, RequestKind};
 use crate::membership::Genesis;
 use crate::outcome::Outcome;
 use crate::sealing::inputs::{PATHS_MAX, Wrapped, envelopes_at, envelopes_in};
@@ -146,7 +146,8 @@ fn texts(proof: &AnyReceipt, facts: &Facts, key: &[u8]) -> Vec<Vec<u8>> {
 /// The input of the proven call. Anybody can have any input refused, so only a success counts.
 fn successful_input(proof: &AnyReceipt) -> Option<&str> {
     let receipt = proof.request()?;
-    let call = Request::decode(receipt.request.operations()?).filter(|it| it.kind == Kind::Call)?;
+    let call =
+        Request::decode(receipt.request.operations()?).filter(|it| it.kind == RequestKind::Call)?;
     let Outcome::Executed(answer) = wire::decode(&receipt.result, wire::FRAME_BYTES_MAX).ok()?
     else {
         return None;

@@ -27,7 +27,7 @@ struct CertifiedText {
     request: Text,
     headers: Vec<Hex>,
     checkpoint: TransferTarget,
-    rows: Rows,
+    rows: StateRows,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -44,7 +44,7 @@ struct ValueText {
 /// A map would accept a name twice, and other programs might then read the row that was not checked.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Rows {
+struct StateRows {
     #[serde(skip_serializing_if = "Option::is_none")]
     client: Option<RowText>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -103,7 +103,7 @@ impl ValueProof {
 
 impl CertifiedText {
     fn of(certified: &CertifiedReceipt) -> Self {
-        let mut rows = Rows::default();
+        let mut rows = StateRows::default();
         for (kind, field) in rows.fields() {
             *field = certified.rows.get(&kind).map(RowText::of);
         }
@@ -146,7 +146,7 @@ impl ValueText {
     }
 }
 
-impl Rows {
+impl StateRows {
     fn fields(&mut self) -> [(RowKind, &mut Option<RowText>); 5] {
         [
             (RowKind::Client, &mut self.client),

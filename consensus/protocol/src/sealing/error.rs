@@ -9,13 +9,13 @@ pub struct SealError {
     /// The prefix.
     pub prefix: String,
     /// The reason for the failure.
-    pub cause: Cause,
+    pub cause: SealCause,
 }
 
 /// The cause of a [`SealError`]. Its text goes on from the name of the prefix.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum Cause {
+pub enum SealCause {
     /// The client has the key of no recipient, as these words explain.
     #[error("{0}")]
     NoKey(String),
@@ -107,7 +107,7 @@ pub enum Cause {
     SealerExpelled(String),
 }
 
-impl Cause {
+impl SealCause {
     /// The failure that this causes under a prefix.
     #[must_use]
     pub fn under(self, prefix: &str) -> SealError {

@@ -4,7 +4,7 @@
 //! field has to mean that this reader has checked the commitment, so the reader removes any that it finds. And no client sends
 //! one, because it would publish the value.
 
-use crate::json_outline::Part;
+use crate::json_outline::JsonPart;
 use conclave_crypto::envelope::Opening;
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use serde::de::value::MapDeserializer;
@@ -60,7 +60,7 @@ impl Wrapped {
 /// If the text is not JSON.
 pub fn open_all(json: &str, open: Opener<'_>) -> serde_json::Result<String> {
     let mut copied = String::with_capacity(json.len());
-    copy(&Part::of(serde_json::from_str(json)?), open, DEPTH_MAX, &mut copied);
+    copy(&JsonPart::of(serde_json::from_str(json)?), open, DEPTH_MAX, &mut copied);
     Ok(copied)
 }
 
@@ -73,7 +73,7 @@ pub fn envelopes_in(json: &[u8]) -> Vec<Wrapped> {
         None
     };
     if let Ok(value) = serde_json::from_slice(json) {
-        copy(&Part::of(value), note, DEPTH_MAX, &mut String::new());
+        copy(&JsonPart::of(value), note, DEPTH_MAX, &mut String::new());
     }
     found
 }
@@ -85,7 +85,7 @@ pub fn envelopes_in(json: &[u8]) -> Vec<Wrapped> {
 pub fn envelopes_at(json: &[u8], is_wanted: &dyn Fn(&Wrapped) -> bool) -> Vec<(String, Wrapped)> {
     let mut found = Vec::new();
     if let Ok(value) = serde_json::from_slice(json) {
-        walk(&Part::of(value), &mut Vec::new(), &mut |path, envelope| {
+        walk(&JsonPart::of(value), &mut Vec::new(), &mut |path, envelope| {
             if is_wanted(&envelope) {
                 let path = if found.len() < PATHS_MAX { path.join(".") } else { "…".to_owned() };
                 found.push((path, envelope));
@@ -125,7 +125,11 @@ pub fn has_opened(json: &str) -> bool {
     false
 }
 
-fn walk(value: &Part<'_>, path: &mut Vec<String>, on_envelope: &mut dyn FnMut(&[String], Wrapped)) {
+fn walk(
+    value: &JsonPart<'_>,
+    path: &mut Vec<String>,
+    on_envelope: &mut dyn FnMut(&[String], Wrapped),
+) {
     if path.len() == DEPTH_MAX {
         return;
     }
@@ -143,13 +147,13 @@ fn walk(value: &Part<'_>, path: &mut Vec<String>, on_envelope: &mut dyn FnMut(&[
 }
 
 /// The fields of an object without any [`OPENED`].
-fn kept_fields<'a>(value: &Part<'a>) -> Option<Vec<(String, Part<'a>)>> {
+fn kept_fields<'a>(value: &JsonPart<'a>) -> Option<Vec<(String, JsonPart<'a>)>> {
     let mut fields = value.fields()?;
     fields.retain(|(name, _)| name != OPENED);
     Some(fields)
 }
 
-fn as_envelope(fields: &[(String, Part<'_>)]) -> Option<Wrapped> {
+fn as_envelope(fields: &[(String, JsonPart<'_>)]) -> Option<Wrapped> {
     // Any other value would be read again at each level.
     if fields.is_empty() || !fields.iter().all(|(_, value)| value.text().starts_with('"')) {
         return None;
@@ -159,7 +163,7 @@ fn as_envelope(fields: &[(String, Part<'_>)]) -> Option<Wrapped> {
 }
 
 /// The fields of an object, each under the name that it has in a path.
-fn with_steps<'a>(fields: Vec<(String, Part<'a>)>) -> Vec<(String, Part<'a>)> {
+fn with_steps<'a>(fields: Vec<(String, JsonPart<'a>)>) -> Vec<(String, JsonPart<'a>)> {
     let step = |name: &str| {
         let (mut characters, mut step) = (name.chars(), String::new());
         for character in characters.by_ref().take(NAME_CHARACTERS_MAX) {
@@ -172,7 +176,7 @@ fn with_steps<'a>(fields: Vec<(String, Part<'a>)>) -> Vec<(String, Part<'a>)> {
     // Two long names may be the same once they are cut.
     let mut counts = BTreeMap::<String, (usize, usize)>::new();
     fields.iter().for_each(|(name, _)| counts.entry(step(name)).or_default().1 += 1);
-    let numbered = |(name, value): (String, Part<'a>)| {
+    let numbered = |(name, value): (String, JsonPart<'a>)| {
         let step = step(&name);
         let (seen, all) = counts.get_mut(&step).expect("it was counted");
         *seen += 1;
@@ -181,7 +185,7 @@ fn with_steps<'a>(fields: Vec<(String, Part<'a>)>) -> Vec<(String, Part<'a>)> {
     fields.into_iter().map(numbered).collect()
 }
 
-fn copy(value: &Part<'_>, open: Opener<'_>, levels: usize, out: &mut String) {
+fn copy(value: &JsonPart<'_>, open: Opener<'_>, levels: usize, out: &mut String) {
     if !value.text().starts_with(['[', '{']) {
         out.push_str(value.text());
     } else if levels > 0

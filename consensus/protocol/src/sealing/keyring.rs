@@ -1,7 +1,7 @@
 //! One client's knowledge of the seals, with which it encrypts and decrypts.
 
 use super::Entropy;
-use super::error::{Cause, SealError};
+use super::error::{SealCause, SealError};
 use super::inputs::Wrapped;
 use crate::governance::extended::Operation;
 use crate::governance::seals::{Generation, Seal, Seals, is_signed_by};
@@ -193,7 +193,7 @@ impl Keyring {
     ) -> Result<(), SealError> {
         let generation = &signed.value;
         let (fingerprint, previous) = (generation.fingerprint(), generation.previous);
-        let unproven = Cause::Unproven.under(&generation.prefix);
+        let unproven = SealCause::Unproven.under(&generation.prefix);
         let Some(seal) = self.list.get(&generation.prefix) else { return Err(unproven) };
         if let Some(chain) = self.chains.get_mut(&seal.prefix) {
             if self.trusted.get(&seal.prefix).is_none_or(|it| it.generation != generation.number) {
@@ -247,13 +247,15 @@ impl Keyring {
     /// If the client lacks a key, or cannot trust the newest generation.
     pub fn secrets_to_write(&self, key: &[u8]) -> Result<Option<&[Secret]>, SealError> {
         let Some(seal) = self.list.over(key) else {
-            return self.lost_over(key).map_or(Ok(None), |it| Err(Cause::Lost.under(&it.prefix)));
+            return self
+                .lost_over(key)
+                .map_or(Ok(None), |it| Err(SealCause::Lost.under(&it.prefix)));
         };
-        let failed = |cause: Cause| cause.under(&seal.prefix);
+        let failed = |cause: SealCause| cause.under(&seal.prefix);
         self.check_trust(seal).map_err(failed)?;
-        match self.chains.get(&seal.prefix).ok_or_else(|| failed(Cause::Unproven))? {
+        match self.chains.get(&seal.prefix).ok_or_else(|| failed(SealCause::Unproven))? {
             Chain { no_key: Some(_), .. } if mistake!("plain-without-a-key") => Ok(None),
-            Chain { no_key: Some(why), .. } => Err(failed(Cause::NoKey(why.clone()))),
+            Chain { no_key: Some(why), .. } => Err(failed(SealCause::NoKey(why.clone()))),
             Chain { secrets, .. } => Ok(Some(secrets)),
         }
     }
@@ -273,9 +275,9 @@ impl Keyring {
         };
         let bytes = envelope::sealed_bytes(value.len());
         let cause = match secrets.last() {
-            None => Cause::Unproven,
-            Some(_) if envelope::is_marked(value) => Cause::AlreadySealed,
-            Some(_) if bytes > limit => Cause::TooLarge { bytes, limit },
+            None => SealCause::Unproven,
+            Some(_) if envelope::is_marked(value) => SealCause::AlreadySealed,
+            Some(_) if bytes > limit => SealCause::TooLarge { bytes, limit },
             Some(secret) => {
                 *value = secret.seal(key, &Opening::new(entropy(), std::mem::take(value)));
                 return Ok(());
@@ -297,8 +299,8 @@ impl Keyring {
     ) -> Result<Wrapped, SealError> {
         let found =
             self.secrets_to_write(prefix.as_bytes())?.zip(self.list.over(prefix.as_bytes()));
-        let (secrets, seal) = found.ok_or(Cause::NotSealed.under(prefix))?;
-        let secret = secrets.last().ok_or(Cause::Unproven.under(prefix))?;
+        let (secrets, seal) = found.ok_or(SealCause::NotSealed.under(prefix))?;
+        let secret = secrets.last().ok_or(SealCause::Unproven.under(prefix))?;
         let sealed = HEXLOWER.encode(&secret.encrypt(&opening.call_commitment(by, about), opening));
         Ok(Wrapped {
             prefix: seal.prefix.clone(),
@@ -327,35 +329,36 @@ impl Keyring {
             return Ok(None);
         };
         let cause = match self.chains.get(&seal.prefix) {
-            None => Cause::Unproven,
+            None => SealCause::Unproven,
             Some(chain) => match (chain.secret(envelope.secret), &chain.no_key) {
                 (Some(secret), _) => match envelope.open(secret, key) {
                     // Readers tell a value that they could not decrypt by its mark.
                     Some(opening) if !envelope::is_marked(&opening.value) => {
                         return Ok(Some(opening));
                     }
-                    Some(_) | None => Cause::Damaged,
+                    Some(_) | None => SealCause::Damaged,
                 },
-                (None, Some(why)) => Cause::NoKey(why.clone()),
-                (None, None) if chain.last_before_takeover().is_some() => Cause::BeforeTakeover,
-                (None, None) => Cause::Damaged,
+                (None, Some(why)) => SealCause::NoKey(why.clone()),
+                (None, None) if chain.last_before_takeover().is_some() => SealCause::BeforeTakeover,
+                (None, None) => SealCause::Damaged,
             },
         };
         Err(cause.under(&seal.prefix))
     }
 
     /// Checks that the listed generation is the trusted one, or follows from it under the same signer.
-    fn check_trust(&self, seal: &Seal) -> Result<(), Cause> {
-        let trusted = self.trusted.get(&seal.prefix).ok_or(Cause::WentBack(seal.fingerprint))?;
+    fn check_trust(&self, seal: &Seal) -> Result<(), SealCause> {
+        let trusted =
+            self.trusted.get(&seal.prefix).ok_or(SealCause::WentBack(seal.fingerprint))?;
         let abandoned = self.chains.get(&seal.prefix).and_then(Chain::last_before_takeover);
         let accepted = self.accepted.get(&seal.prefix).copied().unwrap_or(0);
         if abandoned.is_some_and(|it| it >= accepted)
             && !mistake!("taken-seal-trusted-at-first-sight")
         {
-            return Err(Cause::TakenOver(seal.fingerprint));
+            return Err(SealCause::TakenOver(seal.fingerprint));
         }
         if trusted.signer != seal.signer && !mistake!("other-signer-trusted") {
-            return Err(Cause::OtherSigner(seal.fingerprint));
+            return Err(SealCause::OtherSigner(seal.fingerprint));
         }
         let ancestors = self.chains.get(&seal.prefix).map_or(&[][..], |it| &it.fingerprints);
         let follows =
@@ -363,7 +366,7 @@ impl Keyring {
         if follows || mistake!("earlier-generation-trusted") {
             Ok(())
         } else {
-            Err(Cause::WentBack(seal.fingerprint))
+            Err(SealCause::WentBack(seal.fingerprint))
         }
     }
 

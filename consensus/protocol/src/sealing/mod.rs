@@ -23,7 +23,7 @@ mod tests;
 
 #[cfg(not(target_arch = "wasm32"))]
 pub use draft::Draft;
-pub use error::{Cause, SealError};
+pub use error::{SealCause, SealError};
 #[cfg(not(target_arch = "wasm32"))]
 pub use keyring::Keyring;
 #[cfg(not(target_arch = "wasm32"))]

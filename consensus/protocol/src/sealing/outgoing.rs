@@ -1,10 +1,10 @@
 //! Decides whether bytes may leave the client. A value that has left cannot be taken back, even if the cluster refuses it.
 
 use super::inputs::{OPENED, envelopes_in, has_opened};
-use super::{Cause, Keyring, SealError};
+use super::{Keyring, SealCause, SealError};
 use crate::governance::seals::{Generation, Seal};
 use crate::kv::call::KeyRange;
-use crate::kv::{Examined, HasValues};
+use crate::kv::{ExaminedKeys, HasValues};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::envelope::Envelope;
 use conclave_crypto::mistake;
@@ -20,7 +20,7 @@ pub enum Outgoing<'a> {
     /// A key and its new value.
     Put(&'a [u8], &'a [u8]),
     /// Values that replicas are to compare or sort.
-    Examined(&'a Examined<'a>),
+    Examined(&'a ExaminedKeys<'a>),
     /// The input of an application.
     Input(&'a str),
 }
@@ -83,7 +83,7 @@ impl Outgoing<'_> {
     ) -> Result<(), Withheld> {
         let (first, range, value) = match self {
             Self::Put(key, value) => (key, None, value),
-            Self::Examined(Examined { keys, value: Some(value) }) => {
+            Self::Examined(ExaminedKeys { keys, value: Some(value) }) => {
                 (&keys.from[..], Some(keys), *value)
             }
             Self::Examined(_) | Self::Input(_) => return Ok(()),
@@ -121,7 +121,7 @@ impl Keyring {
             // The key of a lock has no value that it could publish.
             Outgoing::Put(_, []) => Ok(()),
             Outgoing::Put(key, value) => self.check_readers(key, secret_of(value), readers),
-            Outgoing::Examined(Examined { keys, value: Some(value) })
+            Outgoing::Examined(ExaminedKeys { keys, value: Some(value) })
                 if secret_of(value).is_none() =>
             {
                 Err(Withheld::Unsealed(text(&keys.from)))
@@ -150,8 +150,8 @@ impl Keyring {
         let Some(newest) = newest.map(|it| &it.value) else { return Ok(()) };
         let sealer = &newest.organization;
         let cause = match newest.recipients().find(|it| expelled.contains(&it.organization)) {
-            _ if expelled.contains(sealer) => Cause::SealerExpelled(sealer.clone()),
-            Some(it) => Cause::RecipientExpelled {
+            _ if expelled.contains(sealer) => SealCause::SealerExpelled(sealer.clone()),
+            Some(it) => SealCause::RecipientExpelled {
                 recipient: it.organization.clone(),
                 sealer: sealer.clone(),
             },
@@ -166,7 +166,9 @@ impl Keyring {
     /// If it is plain, and its key lies under a seal.
     pub fn check_sealed(&self, key: &[u8], value: &[u8]) -> Result<(), SealError> {
         match self.list().over(key).or_else(|| self.lost_over(key)) {
-            Some(seal) if Envelope::parse(value).is_none() => Err(Cause::Plain.under(&seal.prefix)),
+            Some(seal) if Envelope::parse(value).is_none() => {
+                Err(SealCause::Plain.under(&seal.prefix))
+            }
             Some(_) | None => Ok(()),
         }
     }
@@ -179,7 +181,10 @@ impl Keyring {
         request.examined().iter().try_for_each(|it| self.check_one_examined(it))
     }
 
-    fn check_one_examined(&self, Examined { keys, value }: &Examined<'_>) -> Result<(), SealError> {
+    fn check_one_examined(
+        &self,
+        ExaminedKeys { keys, value }: &ExaminedKeys<'_>,
+    ) -> Result<(), SealError> {
         // A range that ends before it begins has no keys, but its value is still meant for those that it names.
         let named =
             [&keys.from].into_iter().chain(&keys.to).filter(|_| keys.is_empty() && value.is_some());
@@ -188,10 +193,10 @@ impl Keyring {
         };
         let Some(seal) = self.known().find(is_meant) else { return Ok(()) };
         match value {
-            None => Err(Cause::Sorted.under(&seal.prefix)),
+            None => Err(SealCause::Sorted.under(&seal.prefix)),
             Some(value) if Envelope::parse(value).is_some() => Ok(()),
             Some(_) if mistake!("sealed-value-compared") => Ok(()),
-            Some(_) => Err(Cause::Compared.under(&seal.prefix)),
+            Some(_) => Err(SealCause::Compared.under(&seal.prefix)),
         }
     }
 

@@ -1,6 +1,6 @@
 //! A seal with many generations.
 
-use super::{Cause, Draft, Keyring};
+use super::{Draft, Keyring, SealCause};
 use crate::fixture::key;
 use crate::governance::extended::{Denial, Operation};
 use crate::governance::seals::{GENERATIONS_MAX, Generation, Recipient, Seal, Seals};
@@ -39,7 +39,7 @@ fn extend(mut generations: Vec<Generation>, count: usize, branch: u8) -> Vec<Gen
 }
 
 /// The generations that a home which trusts this one reads before a write, and whether it then writes.
-fn catch_up(trusted: &Generation, ledger: &[Generation]) -> (Vec<u32>, Result<(), Cause>) {
+fn catch_up(trusted: &Generation, ledger: &[Generation]) -> (Vec<u32>, Result<(), SealCause>) {
     let seal = |generation| Seal::of(generation, Default::default());
     let list = Seals { prefixes: Vec::from_iter(ledger.last().map(seal)), ..Seals::default() };
     let (mut keyring, mut read) = (Keyring::new(CLUSTER, list, [seal(trusted)]), Vec::new());
@@ -66,7 +66,7 @@ fn a_home_catches_up_in_two_reads_however_many_generations_it_has_missed() {
 fn a_home_does_not_follow_a_branch_that_lacks_its_generation() {
     let seen = extend(Vec::new(), 3, 0);
     let mut restored = extend(seen[..2].to_vec(), 9, 1);
-    let went_back = (vec![9, 3], Err(Cause::WentBack(restored[8].fingerprint())));
+    let went_back = (vec![9, 3], Err(SealCause::WentBack(restored[8].fingerprint())));
     assert_eq!(catch_up(&seen[2], &restored), went_back);
     // Colluders may show the home its own generation beside the newest one of the other branch.
     restored[2] = seen[2].clone();

@@ -41,7 +41,7 @@ struct Recent {
 }
 
 /// A block of the changelog within which a feed has paused.
-struct Stored {
+struct PausedBlock {
     block: BlockChanges,
     bytes: usize,
     read_ms: u64,
@@ -54,7 +54,7 @@ pub(super) struct Blocks<S> {
     /// The ledger's revision when it was last read.
     read: Revision,
     /// By their last revision.
-    stored: BTreeMap<Revision, Stored>,
+    stored: BTreeMap<Revision, PausedBlock>,
     /// Paces each client's reads of the changelog. Its other frames are not held up for them.
     debts: Debts,
 }
@@ -160,7 +160,7 @@ impl<S: Storage> Blocks<S> {
         };
         let Some(block) = block else { return Ok(None) };
         let next = read(&block, storage);
-        let stored = Stored { bytes: block.bytes(), block, read_ms: now_ms };
+        let stored = PausedBlock { bytes: block.bytes(), block, read_ms: now_ms };
         let bytes = stored.bytes - paid + SEEK_BYTES;
         let charge = Offence::Read { operations: 0, result: bytes };
         self.debts.charge(client, charge, Duration::from_millis(now_ms));
@@ -172,8 +172,8 @@ impl<S: Storage> Blocks<S> {
     }
 
     /// Keeps a block if it fits. It displaces none that is being read, since feeds take turns and would all lose their blocks.
-    fn keep(&mut self, new: Stored) {
-        let fits = |stored: &BTreeMap<Revision, Stored>| {
+    fn keep(&mut self, new: PausedBlock) {
+        let fits = |stored: &BTreeMap<Revision, PausedBlock>| {
             let bytes: usize = stored.values().map(|it| it.bytes).sum();
             stored.len() < STORED_MIN || bytes + new.bytes <= STORED_BYTES_MAX
         };

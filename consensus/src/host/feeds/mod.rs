@@ -14,7 +14,8 @@ use conclave_ledger::blocks::LedgerHandle;
 use conclave_ledger::changelog::{BlockChanges, ReadError};
 use conclave_ledger::storage::Storage;
 use conclave_protocol::frames::feed_wire::{
-    CREDIT_BYTES, Change, Demand, FeedId, Filter, Report, Request, UNREPORTED_MAX, start_of,
+    CREDIT_BYTES, FeedChange, FeedDemand, FeedId, FeedReport, Filter, Request, UNREPORTED_MAX,
+    start_of,
 };
 use conclave_protocol::kv::call::{Position, Revision};
 use conclave_protocol::table::StorageError;
@@ -40,7 +41,7 @@ pub trait FeedLinks<C> {
     fn has_capacity(&self, connection: C) -> Option<bool>;
 
     /// Sends a report.
-    fn send(&mut self, connection: C, report: Report);
+    fn send(&mut self, connection: C, report: FeedReport);
 
     /// Notes that a feed has ended because the storage could not be read. Its client relies on other replicas.
     fn unreadable(&mut self, error: StorageError);
@@ -116,19 +117,19 @@ impl<S: Storage, C: Copy + Ord> FeedHost<S, C> {
         let key = (connection, id.channel);
         let feed = self.feeds.get_mut(&key).filter(|feed| feed.id == id);
         match (demand, feed) {
-            (Demand::Open { filter, from }, _) => {
+            (FeedDemand::Open { filter, from }, _) => {
                 self.feeds.insert(key, Feed::new(id, client, filter, from));
                 self.is_outdated = true;
             }
-            (Demand::Acknowledge(bytes), Some(feed)) => {
+            (FeedDemand::Acknowledge(bytes), Some(feed)) => {
                 feed.acknowledged = bytes.clamp(feed.acknowledged, feed.sent);
             }
-            (Demand::Probe(revision), Some(feed)) => {
+            (FeedDemand::Probe(revision), Some(feed)) => {
                 let (lowest, highest) = feed.probes.unwrap_or((revision, revision));
                 feed.probes = Some((lowest.min(revision), highest.max(revision)));
             }
-            (Demand::Close, Some(_)) => drop(self.feeds.remove(&key)),
-            (Demand::Acknowledge(_) | Demand::Probe(_) | Demand::Close, None) => {}
+            (FeedDemand::Close, Some(_)) => drop(self.feeds.remove(&key)),
+            (FeedDemand::Acknowledge(_) | FeedDemand::Probe(_) | FeedDemand::Close, None) => {}
         }
     }
 
@@ -211,12 +212,12 @@ impl Feed {
             || self.cursor.revision.0 - self.reported.revision.0 >= UNREPORTED_MAX
     }
 
-    fn report(&mut self, changes: Vec<Change>, lacks: bool) -> Report {
+    fn report(&mut self, changes: Vec<FeedChange>, lacks: bool) -> FeedReport {
         let (from, until) = (self.reported, self.cursor);
         (self.reported, self.owes_report) = (until, false);
         let probes = self.probes.filter(|(_, highest)| *highest >= until.revision);
         self.probes = probes.map(|(lowest, highest)| (lowest.max(until.revision), highest));
-        Report { feed: self.id, from, changes, until, lacks }
+        FeedReport { feed: self.id, from, changes, until, lacks }
     }
 
     /// Gathers the changes of one turn. Returns when the feed can go on, unless it waits for a block or for credit.
@@ -225,7 +226,7 @@ impl Feed {
         blocks: &mut Blocks<S>,
         current: Revision,
         now_ms: u64,
-        changes: &mut Vec<Change>,
+        changes: &mut Vec<FeedChange>,
     ) -> Result<Option<u64>, ReadError> {
         let (sent_max, mut looked_bytes) = (self.sent + REPORT_BYTES, 0);
         while self.can_advance(current) {
@@ -254,7 +255,7 @@ impl Feed {
         block: &BlockChanges,
         storage: &impl Storage,
         sent_max: u64,
-        changes: &mut Vec<Change>,
+        changes: &mut Vec<FeedChange>,
     ) -> Result<(), ReadError> {
         let passed = block.changes().partition_point(|change| change.position < self.cursor);
         for change in &block.changes()[passed..] {
@@ -278,12 +279,12 @@ impl Feed {
 fn carried(
     block: &BlockChanges,
     storage: &impl Storage,
-    change: &conclave_ledger::recording::Change,
+    change: &conclave_ledger::recording::RecordedChange,
     wants_previous: bool,
-) -> Result<Change, ReadError> {
+) -> Result<FeedChange, ReadError> {
     let previous_omitted = wants_previous && change.is_previous_omitted();
     let event = block.event(storage, change, wants_previous && !previous_omitted)?;
-    let mut change = Change { event, previous_omitted };
+    let mut change = FeedChange { event, previous_omitted };
     if change.bytes() > CHANGE_BYTES_MAX {
         change.previous_omitted |= change.event.previous.take().is_some();
     }

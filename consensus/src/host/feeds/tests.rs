@@ -19,7 +19,7 @@ struct Replica {
 
 struct Links {
     capacity: Option<bool>,
-    sent: Vec<(u8, Report)>,
+    sent: Vec<(u8, FeedReport)>,
 }
 
 const FEED: FeedId = FeedId { channel: 0, serial: 7 };
@@ -29,8 +29,8 @@ impl FeedLinks<u8> for Links {
         self.capacity
     }
 
-    fn send(&mut self, connection: u8, report: Report) {
-        self.sent.push((connection, Report::decode(&report.encode()).unwrap()));
+    fn send(&mut self, connection: u8, report: FeedReport) {
+        self.sent.push((connection, FeedReport::decode(&report.encode()).unwrap()));
     }
 
     fn unreadable(&mut self, error: StorageError) {
@@ -51,24 +51,24 @@ impl Replica {
         executed.changes.iter().for_each(|changes| _ = self.recent.push(changes));
     }
 
-    fn ask(&mut self, connection: u8, demand: Demand) {
+    fn ask(&mut self, connection: u8, demand: FeedDemand) {
         self.host.request(connection, key(ADMIN).public(), Request { feed: FEED, demand });
     }
 
     fn open(&mut self, connection: u8, prefix: &str, from: u64) {
         let filter = Filter::covering([&KeyRange::prefix(prefix)], true);
-        self.ask(connection, Demand::Open { filter, from: start_of(Revision(from)) });
+        self.ask(connection, FeedDemand::Open { filter, from: start_of(Revision(from)) });
     }
 
     /// The reports until the feeds wait for something.
-    fn reports(&mut self) -> Vec<Report> {
+    fn reports(&mut self) -> Vec<FeedReport> {
         while self.host.serve(self.now_ms, &mut self.links) == Some(self.now_ms) {}
         self.links.sent.drain(..).map(|(_, report)| report).collect()
     }
 
     /// Those reports, each as `keys<until`.
     fn said(&mut self) -> String {
-        let text = |Report { changes, until, lacks, .. }: Report| {
+        let text = |FeedReport { changes, until, lacks, .. }: FeedReport| {
             let keys = changes.iter().map(|it| it.event.entry.key.escape_ascii().to_string());
             let (keys, end) =
                 (keys.collect::<Vec<_>>().join(","), if lacks { " lacks" } else { "" });
@@ -82,7 +82,7 @@ fn put(key: &str) -> Call {
     Put::new(key, "v").into()
 }
 
-fn changes_of(reports: Vec<Report>) -> Vec<Change> {
+fn changes_of(reports: Vec<FeedReport>) -> Vec<FeedChange> {
     reports.into_iter().flat_map(|report| report.changes).collect()
 }
 
@@ -98,7 +98,7 @@ fn a_feed_reports_matches_at_once_and_silence_at_heartbeats_probes_and_after_man
     replica.now_ms += HEARTBEAT_MS;
     assert_eq!(replica.said(), "<6");
 
-    replica.ask(0, Demand::Probe(Revision(7)));
+    replica.ask(0, FeedDemand::Probe(Revision(7)));
     for expected in ["", "<8", ""] {
         replica.block([put("b")]);
         assert_eq!(replica.said(), expected);
@@ -132,7 +132,7 @@ fn a_feed_stops_without_credit_or_capacity_even_inside_a_revision_and_goes_on_th
     let large = |number| Op::from(Put::new(format!("k{number}"), vec![0; 300 << 10]));
     replica.block([Txn { then: (0..6).map(large).collect(), ..Txn::default() }.into()]);
     assert_eq!(replica.said(), "k0<2 k1<2 k2<2 k3<2");
-    replica.ask(0, Demand::Acknowledge(u64::MAX));
+    replica.ask(0, FeedDemand::Acknowledge(u64::MAX));
     replica.links.capacity = Some(false);
     assert_eq!(replica.said(), "");
     replica.links.capacity = Some(true);
@@ -160,11 +160,11 @@ fn late_feeds_read_their_blocks_once_although_they_take_turns_and_one_stalls() {
     for feed in 0..FEEDS {
         let filter = Filter::covering([&KeyRange::prefix(format!("{feed}/"))], false);
         let from = start_of(Revision(2 + u64::from(feed)));
-        ask(&mut host, feed, Demand::Open { filter, from });
+        ask(&mut host, feed, FeedDemand::Open { filter, from });
     }
     for round in 0..20 {
         host.serve(round * 100, &mut replica.links);
-        (1..FEEDS).for_each(|feed| ask(&mut host, feed, Demand::Acknowledge(u64::MAX)));
+        (1..FEEDS).for_each(|feed| ask(&mut host, feed, FeedDemand::Acknowledge(u64::MAX)));
     }
     let changes: usize = replica.links.sent.iter().map(|(_, report)| report.changes.len()).sum();
     assert_eq!(changes, 4 + 6 * usize::from(FEEDS - 1));
@@ -194,7 +194,7 @@ fn a_replaced_row_that_was_not_kept_is_marked_and_does_not_end_the_feed() {
 
 #[test]
 fn a_request_beyond_the_feeds_of_a_connection_is_an_offence() {
-    let close = |channel| Request { feed: FeedId { channel, ..FEED }, demand: Demand::Close };
+    let close = |channel| Request { feed: FeedId { channel, ..FEED }, demand: FeedDemand::Close };
     assert_eq!(feed_request(&close(0).encode()).0, Some(close(0)));
     assert_eq!(feed_request(&close(FEEDS_MAX).encode()), (None, Offence::Forged));
     assert_eq!(feed_request(b"W"), (None, Offence::Forged));

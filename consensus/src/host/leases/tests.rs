@@ -11,7 +11,7 @@ use conclave_protocol::fixture::{ADMIN, genesis, key};
 use conclave_protocol::frames::lease_timers::TimerQuery;
 use conclave_protocol::kv::call::{LeaseCall, LeaseId};
 use conclave_protocol::message::SignedRequest;
-use conclave_protocol::outcome::Found;
+use conclave_protocol::outcome::ReadOutcome;
 use conclave_protocol::quorum::Faults;
 use conclave_protocol::roster::Roster;
 use conclave_protocol::table::Table;
@@ -57,7 +57,7 @@ impl Timed {
     fn remaining_ms(&self, lease: LeaseId) -> Option<u64> {
         let question = TimerQuery::new(lease, Sequence(0)).operations();
         let found = self.timers.read(&self.leasing.ledger, &question);
-        let Some(Found::State(state)) = found else { panic!("{found:?}") };
+        let Some(ReadOutcome::State(state)) = found else { panic!("{found:?}") };
         wire::decode(&state.answer, 9).unwrap()
     }
 

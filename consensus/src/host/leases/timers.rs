@@ -21,7 +21,7 @@ use conclave_ledger::storage::{Durability, Storage, WriteBatch};
 use conclave_protocol::frames::lease_timers::TimerQuery;
 use conclave_protocol::kv::call::LeaseId;
 use conclave_protocol::kv::lease_vote::Vote;
-use conclave_protocol::outcome::{Found, State};
+use conclave_protocol::outcome::{ReadOutcome, State};
 use conclave_protocol::size::LARGE_BYTES;
 use conclave_protocol::table::{StorageError, Table};
 use conclave_protocol::types::{RequestPosition, Sequence};
@@ -60,7 +60,7 @@ pub(in crate::host) struct LeaseTimers {
     /// The digest of the voters among which this replica's votes were counted.
     voters: Option<Digest>,
     timers: BTreeMap<LeaseId, Timer>,
-    starts: BTreeMap<Sequence, Start>,
+    starts: BTreeMap<Sequence, RenewalStart>,
     /// The leases that lack this replica's vote, by the end of their time to live.
     unvoted: BTreeSet<(u64, LeaseId)>,
 }
@@ -72,7 +72,7 @@ struct Timer {
 }
 
 /// The running time of a block's renewals, and the number of leases that have had no later one.
-struct Start {
+struct RenewalStart {
     running_ms: u64,
     leases: usize,
 }
@@ -187,12 +187,12 @@ impl LeaseTimers {
         &self,
         executor: &Executor<S, M>,
         operations: &[u8],
-    ) -> Option<Found> {
+    ) -> Option<ReadOutcome> {
         let lease = TimerQuery::lease_in(operations)?;
         let timer = self.timers.get(&lease);
         let remaining_ms = timer.map(|timer| timer.ends_ms.saturating_sub(self.running_ms));
         let (height, timestamp) = (executor.height(), executor.timestamp());
-        Some(Found::State(State { height, timestamp, answer: wire::encode(&remaining_ms) }))
+        Some(ReadOutcome::State(State { height, timestamp, answer: wire::encode(&remaining_ms) }))
     }
 
     fn sync_interval_ms(&self) -> u64 {
@@ -211,7 +211,7 @@ impl LeaseTimers {
         let running_ms = self.start_ms();
         let start = self.starts.entry(renewal.height).or_insert_with(|| {
             write.put(Table::Meta, start_key(renewal.height), wire::encode(&running_ms));
-            Start { running_ms, leases: 0 }
+            RenewalStart { running_ms, leases: 0 }
         });
         start.leases += 1;
         let ends_ms = start.running_ms + record.ttl_s * 1_000;
@@ -256,11 +256,16 @@ impl LeaseTimers {
     }
 }
 
-fn stored_starts<S: Storage>(storage: &S) -> Result<BTreeMap<Sequence, Start>, StorageError> {
+fn stored_starts<S: Storage>(
+    storage: &S,
+) -> Result<BTreeMap<Sequence, RenewalStart>, StorageError> {
     let mut starts = BTreeMap::new();
     for (key, row) in storage.scan(Table::Meta, START, Some(START_END), usize::MAX)? {
         let height = parse(Table::Meta, &key, &key[START.len()..])?;
-        starts.insert(height, Start { running_ms: parse(Table::Meta, &key, &row)?, leases: 0 });
+        starts.insert(
+            height,
+            RenewalStart { running_ms: parse(Table::Meta, &key, &row)?, leases: 0 },
+        );
     }
     Ok(starts)
 }

@@ -9,7 +9,7 @@ use conclave_ledger::verification::{Verified, execute_again, verify};
 use conclave_protocol::decision::Committed;
 use conclave_protocol::fixture::{ADMIN, genesis};
 use conclave_protocol::kv::Transaction;
-use conclave_protocol::message::{Batch, Change};
+use conclave_protocol::message::{Batch, BatchChange};
 use conclave_protocol::types::Timestamp;
 
 /// Blocks are a second apart, so this keeps about six.
@@ -61,7 +61,7 @@ impl Replica {
     }
 
     /// Executes a change, or overwrites one of five keys. A checkpoint becomes stable at once.
-    fn execute(&mut self, change: Option<Change>) {
+    fn execute(&mut self, change: Option<BatchChange>) {
         let (sequence, epoch) =
             (self.ledger.height().next(), self.ledger.registry().membership().epoch);
         let put = Transaction::put(format!("k{}", sequence.0 % 5), vec![7; 300]);
@@ -87,7 +87,10 @@ impl Replica {
         while let Some(newest) = &self.newest {
             let oldest = self.pinned.unwrap_or(newest.0.height());
             self.now_ms += LOOK_MS;
-            match self.pruner.tick(Served { newest, oldest, is_unfilled: false }, self.now_ms)? {
+            match self
+                .pruner
+                .tick(ServedStates { newest, oldest, is_unfilled: false }, self.now_ms)?
+            {
                 Some(Pruning::Floor(floor)) => self.ledger.prune(floor)?,
                 Some(Pruning::Snapshot(outcome)) => outcomes.push(outcome),
                 None if self.pruner.is_busy => {}

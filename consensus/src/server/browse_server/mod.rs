@@ -12,7 +12,7 @@ use conclave_ledger::registry::stored_organization;
 use conclave_ledger::storage::Storage;
 use conclave_protocol::evidence::Accusation;
 use conclave_protocol::frames::browse_wire::{
-    Entry, ITEMS_MAX, PAGE_BYTES_MAX, PageEnd, Query, Reply, Unavailable, after_child, child,
+    BlockEntry, ITEMS_MAX, PAGE_BYTES_MAX, PageEnd, Query, Reply, Unavailable, after_child, child,
 };
 use conclave_protocol::key_changes::{KeyChange, changes_of};
 use conclave_protocol::message::results_tree;
@@ -32,7 +32,7 @@ const EPOCH_ENDS_MAX: usize = 64;
 
 /// A reply with its cost.
 #[derive(Debug)]
-pub struct Served {
+pub struct ServedReply {
     /// The reply.
     pub reply: Reply,
     /// The work for it, in bytes that were read and hashed. The caller charges it to the client.
@@ -56,7 +56,7 @@ struct Block {
 
 /// The entries of a reply.
 struct Page {
-    entries: Vec<Entry>,
+    entries: Vec<BlockEntry>,
     bytes: usize,
     limit: usize,
 }
@@ -90,7 +90,7 @@ impl<S: Storage> BrowseServer<S> {
         asker: Option<&ClientId>,
         query: &Query,
         is_rejoining: bool,
-    ) -> Result<Served, StorageError> {
+    ) -> Result<ServedReply, StorageError> {
         self.work_bytes = STEP_BYTES;
         let mut reply = self.reply(asker, query, is_rejoining)?;
         // This check comes last, so that it also covers a ledger that diverged while it was read.
@@ -98,7 +98,7 @@ impl<S: Storage> BrowseServer<S> {
         if has_diverged || self.ledger.is_disputed() {
             reply = Reply::Unavailable(Unavailable::Recovering);
         }
-        Ok(Served { reply, work_bytes: self.work_bytes })
+        Ok(ServedReply { reply, work_bytes: self.work_bytes })
     }
 
     fn reply(
@@ -338,7 +338,7 @@ impl Page {
             return false;
         }
         let (request, result) = (request.clone(), result.clone());
-        self.entries.push(Entry { height: header.height, request, result, path });
+        self.entries.push(BlockEntry { height: header.height, request, result, path });
         self.bytes = bytes;
         true
     }

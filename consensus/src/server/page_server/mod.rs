@@ -29,19 +29,19 @@ const SMALL_BYTES: usize = 512;
 /// The bytes of an entry beside its key and value.
 const ENTRY_OVERHEAD: usize = 72;
 
-/// The [`Work`] of passing a row or a change, however short.
+/// The [`ReadWork`] of passing a row or a change, however short.
 const ROW_WORK: usize = 32;
 
 /// The work that reads have caused, in the bytes that a replica could have sent in the same time.
 #[derive(Clone, Copy, Debug)]
-pub struct Work {
+pub struct ReadWork {
     /// The work so far.
     pub bytes: usize,
     limit: usize,
 }
 
 /// Why a page was not read.
-enum Stop {
+enum PageStop {
     Dropped,
     TooMuchWork,
     Storage(StorageError),
@@ -63,7 +63,7 @@ struct Visible {
 
 /// A query, with the revision that it reads and the state to read it from.
 #[derive(Clone, Copy)]
-struct Reading<'a> {
+struct PageScan<'a> {
     state: &'a dyn TableReader,
     query: &'a PageQuery,
     revision: Revision,
@@ -88,7 +88,7 @@ pub fn serve(
     (state, tip): (&dyn TableReader, Tip),
     query: &PageQuery,
     digest: bool,
-    work: &mut Work,
+    work: &mut ReadWork,
 ) -> Result<Option<PageResult>, StorageError> {
     let revision = query.revision.unwrap_or(tip.revision);
     if revision > tip.revision || tip.revision == Revision(0) {
@@ -98,12 +98,12 @@ pub fn serve(
         return Ok(Some(PageResult::Dropped));
     }
     let (current, covered_max) = (tip.revision, COVERED_MAX);
-    let reading = Reading { state, query, revision: shown(revision, tip), current, covered_max };
+    let reading = PageScan { state, query, revision: shown(revision, tip), current, covered_max };
     let (since, page) = match read(reading, work) {
         Ok(found) => found,
-        Err(Stop::Dropped) => return Ok(Some(PageResult::Dropped)),
-        Err(Stop::TooMuchWork) => return Ok(None),
-        Err(Stop::Storage(error)) => return Err(error),
+        Err(PageStop::Dropped) => return Ok(Some(PageResult::Dropped)),
+        Err(PageStop::TooMuchWork) => return Ok(None),
+        Err(PageStop::Storage(error)) => return Err(error),
     };
     let page = wire::encode(&page);
     work.bytes += page.len();
@@ -122,8 +122,8 @@ fn shown(requested: Revision, tip: Tip) -> Revision {
 }
 
 /// The revision since which the page is known to be unchanged, and the page.
-fn read(reading: Reading<'_>, work: &mut Work) -> Result<(Revision, Page), Stop> {
-    let Reading { state, query, revision, covered_max, .. } = reading;
+fn read(reading: PageScan<'_>, work: &mut ReadWork) -> Result<(Revision, Page), PageStop> {
+    let PageScan { state, query, revision, covered_max, .. } = reading;
     work.add_row(0)?;
     let (page, covered) = Default::default();
     let mut builder = Builder { query, covered_max, page, covered, entry_bytes: 0 };
@@ -161,13 +161,13 @@ fn unchanged_since(modified: Revision) -> Revision {
 
 /// The first rows of the range at the revision that later changes have replaced: as many as a page can cover.
 fn replaced_rows(
-    Reading { state, query, revision, current, covered_max }: Reading<'_>,
-    work: &mut Work,
-) -> Result<BTreeMap<Vec<u8>, Visible>, Stop> {
+    PageScan { state, query, revision, current, covered_max }: PageScan<'_>,
+    work: &mut ReadWork,
+) -> Result<BTreeMap<Vec<u8>, Visible>, PageStop> {
     let (mut rows, mut size) = (BTreeMap::<Vec<u8>, Visible>::new(), Size::default());
     let mut seen = revision;
     while seen < current {
-        let block = changelog::next(state, seen)?.ok_or(Stop::Dropped)?;
+        let block = changelog::next(state, seen)?.ok_or(PageStop::Dropped)?;
         for change in block.changes() {
             let key = &change.key;
             let is_beyond = || {
@@ -205,10 +205,14 @@ fn replaced_rows(
 }
 
 /// Gives the builder the current rows that are as old as the revision, merged with those that were replaced since.
-fn scan(reading: Reading<'_>, builder: &mut Builder<'_>, work: &mut Work) -> Result<(), Stop> {
-    let Reading { state, query, revision, .. } = reading;
+fn scan(
+    reading: PageScan<'_>,
+    builder: &mut Builder<'_>,
+    work: &mut ReadWork,
+) -> Result<(), PageStop> {
+    let PageScan { state, query, revision, .. } = reading;
     let mut replaced = replaced_rows(reading, work)?.into_iter().peekable();
-    let mut step = |key: &[u8], row: &[u8]| -> Result<ControlFlow<()>, Stop> {
+    let mut step = |key: &[u8], row: &[u8]| -> Result<ControlFlow<()>, PageStop> {
         work.add_row(row.len())?;
         while let Some((earlier, visible)) = replaced.next_if(|(it, _)| it.as_slice() <= key) {
             if builder.add(&earlier, visible).is_break() {
@@ -293,7 +297,7 @@ impl Size {
     }
 }
 
-impl Work {
+impl ReadWork {
     /// No work yet; a read stops once there is more than `limit`.
     #[must_use]
     pub fn up_to(limit: usize) -> Self {
@@ -301,27 +305,27 @@ impl Work {
     }
 
     /// Passing a row is cheaper than sending it.
-    fn add_row(&mut self, bytes: usize) -> Result<(), Stop> {
+    fn add_row(&mut self, bytes: usize) -> Result<(), PageStop> {
         self.add(ROW_WORK + bytes / 8)
     }
 
-    fn add_block(&mut self, block: &BlockChanges) -> Result<(), Stop> {
+    fn add_block(&mut self, block: &BlockChanges) -> Result<(), PageStop> {
         self.add(ROW_WORK * block.changes().len() + block.bytes() / 8)
     }
 
-    fn add(&mut self, bytes: usize) -> Result<(), Stop> {
+    fn add(&mut self, bytes: usize) -> Result<(), PageStop> {
         self.bytes = self.bytes.saturating_add(bytes);
-        if self.bytes > self.limit { Err(Stop::TooMuchWork) } else { Ok(()) }
+        if self.bytes > self.limit { Err(PageStop::TooMuchWork) } else { Ok(()) }
     }
 }
 
-impl From<StorageError> for Stop {
+impl From<StorageError> for PageStop {
     fn from(error: StorageError) -> Self {
         Self::Storage(error)
     }
 }
 
-impl From<ReadError> for Stop {
+impl From<ReadError> for PageStop {
     fn from(error: ReadError) -> Self {
         match error {
             ReadError::Dropped => Self::Dropped,

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::host::{LedgerHost, LedgerTask, Offence, PagesServed, ReadOutput, ReadPermission};
-use crate::server::reads::{Read, Reads};
+use crate::server::reads::{QueuedRead, Reads};
 use conclave_ledger::fixture::switched::Store;
 use conclave_ledger::storage::{Durability, Storage as _, WriteBatch};
 use conclave_protocol::fixture::{ADMIN, key};
@@ -12,7 +12,7 @@ use conclave_protocol::kv::Transaction;
 use conclave_protocol::kv::call::{
     Bounds, Call, Delete, KeyRange, Op, OpResult, Put, Range, Reply, Response,
 };
-use conclave_protocol::outcome::Found;
+use conclave_protocol::outcome::ReadOutcome;
 use conclave_protocol::types::Sequence;
 use std::sync::Arc;
 
@@ -27,8 +27,10 @@ fn tiny_pages(store: &Store, range: &Range, revision: Revision) -> Vec<Page> {
     let (mut pages, mut next) = (Vec::new(), Some(PageQuery::first(range)));
     while let Some(query) = next {
         let (state, current) = (&*store.storage, store.revision());
-        let reading = Reading { state, query: &query, revision, current, covered_max: TINY };
-        let Ok((_, page)) = read(reading, &mut Work::up_to(usize::MAX)) else { panic!("no page") };
+        let reading = PageScan { state, query: &query, revision, current, covered_max: TINY };
+        let Ok((_, page)) = read(reading, &mut ReadWork::up_to(usize::MAX)) else {
+            panic!("no page")
+        };
         next = query.after(&page, revision);
         pages.push(page);
     }
@@ -39,7 +41,7 @@ fn served(store: &Store, query: &PageQuery) -> PageResult {
     let revisions = store.ledger.revisions().unwrap();
     let (revision, compacted) = (revisions.current, revisions.compacted);
     let tip = Tip { height: store.ledger.height(), revision, compacted };
-    serve((&*store.storage, tip), query, false, &mut Work::up_to(usize::MAX)).unwrap().unwrap()
+    serve((&*store.storage, tip), query, false, &mut ReadWork::up_to(usize::MAX)).unwrap().unwrap()
 }
 
 fn page_in(result: &PageResult) -> Page {
@@ -89,7 +91,8 @@ fn pages_of_a_past_revision_are_those_that_it_had_as_the_current_one_and_match_a
             let entries = pages.iter().flat_map(|page| &page.entries).map(|it| it.entry.clone());
             let result = range.finish(entries.collect(), pages.iter().map(|it| it.count).sum());
             let ordered = Call::Op(Op::Range(range.clone())).encode();
-            let Found::State(state) = store.ledger.read(&key(ADMIN).public(), &ordered).unwrap()
+            let ReadOutcome::State(state) =
+                store.ledger.read(&key(ADMIN).public(), &ordered).unwrap()
             else {
                 panic!("the read is refused")
             };
@@ -152,7 +155,7 @@ fn a_query_that_meets_an_omitted_row_is_charged_for_the_rows_that_were_read() {
     let revision = store.revision();
     store.call(ADMIN, &Delete::new(KeyRange::ALL).into()).unwrap();
     let tip = Tip { revision: store.revision(), ..Tip::default() };
-    let (query, mut work) = (query(KeyRange::ALL, Some(revision)), Work::up_to(usize::MAX));
+    let (query, mut work) = (query(KeyRange::ALL, Some(revision)), ReadWork::up_to(usize::MAX));
     let result = serve((&*store.storage, tip), &query, false, &mut work).unwrap();
     assert_eq!(result, Some(PageResult::Dropped));
     assert!(work.bytes > 1 << 20, "{}", work.bytes);
@@ -171,7 +174,8 @@ fn long_queries_are_handed_away_with_their_state_and_charged_for_what_they_pass(
     let ranges = [Range::new(KeyRange::key("small")), large, count];
     let queries = (0..).zip(ranges.iter().map(PageQuery::first)).collect();
     let question = PageBatch { digests: false, queries }.question(64, Consistency::Stale);
-    let token = reads.ask(Read { connection: 1, client: key(ADMIN).public(), question }).unwrap();
+    let token =
+        reads.ask(QueuedRead { connection: 1, client: key(ADMIN).public(), question }).unwrap();
     ledger.handle(LedgerTask::ReadFrom(token, Some(Sequence(0)))).unwrap();
     let permission = || ReadPermission { rejoining: false, holds_lease: false };
     let Some(ReadOutput::Pages((short, mut scan))) = ledger.read(permission).unwrap() else {
@@ -188,7 +192,8 @@ fn long_queries_are_handed_away_with_their_state_and_charged_for_what_they_pass(
         parts.extend(served);
     }
     let summary = |PagesServed { read, found, charge, .. }: PagesServed<u8>| {
-        let (Found::State(state), Offence::Read { result: work, .. }) = (found, charge) else {
+        let (ReadOutcome::State(state), Offence::Read { result: work, .. }) = (found, charge)
+        else {
             panic!("no reply")
         };
         let [(number, result)] = &PageReply::decode(&state.answer).unwrap().results[..] else {

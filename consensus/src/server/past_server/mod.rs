@@ -13,7 +13,7 @@ use conclave_protocol::frames::browse_wire::{PAGE_BYTES_MAX, Unavailable};
 use conclave_protocol::frames::past_wire::{CHANGES_MAX, Query, Reply};
 use conclave_protocol::governance::EventPrefixes;
 use conclave_protocol::kv::call::KeyRange;
-use conclave_protocol::past::{Change, Cursor, Page, Place, Selection};
+use conclave_protocol::past::{Change, ChangePlace, Cursor, Page, Selection};
 use conclave_protocol::registry_keys::EVENT_PREFIXES;
 use conclave_protocol::table::{StorageError, Table};
 use conclave_protocol::types::{Sequence, Timestamp};
@@ -35,20 +35,20 @@ pub struct PastServer<S, I = S> {
 }
 
 /// The reason why a query has no result.
-enum Stop {
+enum PastQueryStop {
     Unavailable(Unavailable),
     Indexing(Sequence),
     Storage(StorageError),
 }
 
-impl From<StorageError> for Stop {
+impl From<StorageError> for PastQueryStop {
     fn from(error: StorageError) -> Self {
         Self::Storage(error)
     }
 }
 
 /// A page in the making.
-struct Draft {
+struct PageDraft {
     page: Page,
     bytes: usize,
     limit: usize,
@@ -78,9 +78,9 @@ impl<S: Storage, I: Storage> PastServer<S, I> {
         self.work_bytes = STEP_BYTES;
         let mut reply = match self.reply(query) {
             Ok(reply) => reply,
-            Err(Stop::Unavailable(why)) => Reply::Unavailable(why),
-            Err(Stop::Indexing(through)) => Reply::Indexing { through, is_paused: false },
-            Err(Stop::Storage(error)) => return Err(error),
+            Err(PastQueryStop::Unavailable(why)) => Reply::Unavailable(why),
+            Err(PastQueryStop::Indexing(through)) => Reply::Indexing { through, is_paused: false },
+            Err(PastQueryStop::Storage(error)) => return Err(error),
         };
         // This check comes last, so that it also covers a ledger that diverged while it was read.
         let has_diverged = self.ledger.storage().get(Table::Meta, META_DIVERGED)?.is_some();
@@ -90,12 +90,12 @@ impl<S: Storage, I: Storage> PastServer<S, I> {
         Ok((reply, self.work_bytes))
     }
 
-    fn reply(&mut self, query: &Query) -> Result<Reply, Stop> {
+    fn reply(&mut self, query: &Query) -> Result<Reply, PastQueryStop> {
         let (selection, limit) = match query {
             Query::Before { time, later } => return self.before(*time, *later).map(Reply::Before),
             Query::Page { selection, limit } => (selection, (*limit).clamp(1, CHANGES_MAX)),
         };
-        let mut draft = Draft { page: Page::default(), bytes: 0, limit: limit as usize };
+        let mut draft = PageDraft { page: Page::default(), bytes: 0, limit: limit as usize };
         draft.page.next = match selection {
             Selection::Rows { keys, at } => self.rows(keys, *at, &mut draft)?,
             Selection::Period { keys, from, through } => {
@@ -108,10 +108,10 @@ impl<S: Storage, I: Storage> PastServer<S, I> {
     }
 
     /// Checks that the ledger has these blocks. Those below a gap do not count, since no checkpoint links to them.
-    fn require(&self, first: Sequence, last: Sequence) -> Result<(), Stop> {
+    fn require(&self, first: Sequence, last: Sequence) -> Result<(), PastQueryStop> {
         let (tip, lowest) = (self.ledger.height()?, lowest(self.ledger.storage())?);
         if last > tip {
-            Err(Stop::Unavailable(Unavailable::Behind(tip)))
+            Err(PastQueryStop::Unavailable(Unavailable::Behind(tip)))
         } else if first < lowest && !mistake!("past-skips-missing-blocks") {
             Err(self.lacks(lowest.minus(1)))
         } else {
@@ -119,16 +119,16 @@ impl<S: Storage, I: Storage> PastServer<S, I> {
         }
     }
 
-    fn lacks(&self, height: Sequence) -> Stop {
+    fn lacks(&self, height: Sequence) -> PastQueryStop {
         match self.ledger.floor() {
-            Ok(floor) if height < floor => Stop::Unavailable(Unavailable::Pruned(floor)),
-            Ok(_) => Stop::Unavailable(Unavailable::Missing(height)),
+            Ok(floor) if height < floor => PastQueryStop::Unavailable(Unavailable::Pruned(floor)),
+            Ok(_) => PastQueryStop::Unavailable(Unavailable::Missing(height)),
             Err(error) => error.into(),
         }
     }
 
     /// Times never fall, so a binary search finds the block.
-    fn before(&mut self, time: Timestamp, later: Sequence) -> Result<Sequence, Stop> {
+    fn before(&mut self, time: Timestamp, later: Sequence) -> Result<Sequence, PastQueryStop> {
         self.require(later.max(Sequence(1)), later)?;
         let unknown = lowest(self.ledger.storage())?.minus(1);
         let (mut before, mut after) = (unknown, later);
@@ -148,10 +148,10 @@ impl<S: Storage, I: Storage> PastServer<S, I> {
     fn period(
         &mut self,
         keys: &KeyRange,
-        from: Place,
+        from: ChangePlace,
         through: Sequence,
-        draft: &mut Draft,
-    ) -> Result<Option<Cursor>, Stop> {
+        draft: &mut PageDraft,
+    ) -> Result<Option<Cursor>, PastQueryStop> {
         let mut first = from.position.height.max(Sequence(1));
         self.require(first, through)?;
         if mistake!("past-skips-missing-blocks") {
@@ -159,12 +159,12 @@ impl<S: Storage, I: Storage> PastServer<S, I> {
         }
         for height in (first.0..=through.0).map(Sequence) {
             if self.work_bytes >= WORK_BYTES_MAX {
-                return Ok(Some(Cursor::Place(Place::start_of(height))));
+                return Ok(Some(Cursor::Place(ChangePlace::start_of(height))));
             }
             let block = self.read(height)?;
             let is_wanted = |index| height > from.position.height || index >= from.position.index;
             for changed in changes_in(&block, keys, is_wanted) {
-                let start = Place { position: changed.position, step: 0 };
+                let start = ChangePlace { position: changed.position, step: 0 };
                 if draft.is_full() {
                     return Ok(Some(Cursor::Place(start)));
                 }
@@ -186,12 +186,12 @@ impl<S: Storage, I: Storage> PastServer<S, I> {
         &mut self,
         keys: &KeyRange,
         at: Sequence,
-        draft: &mut Draft,
-    ) -> Result<Option<Cursor>, Stop> {
+        draft: &mut PageDraft,
+    ) -> Result<Option<Cursor>, PastQueryStop> {
         self.require(Sequence(1), at)?;
         let through = if self.index.is_same_chain()? { self.index.through() } else { Sequence(0) };
         if through < at {
-            return Err(Stop::Indexing(through));
+            return Err(PastQueryStop::Indexing(through));
         }
         if at == Sequence(0) {
             return Ok(None);
@@ -209,9 +209,9 @@ impl<S: Storage, I: Storage> PastServer<S, I> {
         &mut self,
         keys: &KeyRange,
         at: Sequence,
-        ahead: &mut BTreeMap<Place, Change>,
-        draft: &mut Draft,
-    ) -> Result<Option<Vec<u8>>, Stop> {
+        ahead: &mut BTreeMap<ChangePlace, Change>,
+        draft: &mut PageDraft,
+    ) -> Result<Option<Vec<u8>>, PastQueryStop> {
         let scanned = self.index.scan(keys, at, draft.limit)?;
         self.work_bytes += scanned.work_bytes;
         for (key, place) in scanned.keys {
@@ -236,12 +236,12 @@ impl<S: Storage, I: Storage> PastServer<S, I> {
             }
             // The block was replaced just now.
             let found = found.filter(|put| put.key == key);
-            draft.push(found.ok_or(Stop::Unavailable(Unavailable::Recovering))?);
+            draft.push(found.ok_or(PastQueryStop::Unavailable(Unavailable::Recovering))?);
         }
         Ok(scanned.next)
     }
 
-    fn read(&mut self, height: Sequence) -> Result<StoredBlock, Stop> {
+    fn read(&mut self, height: Sequence) -> Result<StoredBlock, PastQueryStop> {
         let block = self.ledger.block(height)?.ok_or_else(|| self.lacks(height))?;
         let results: usize = block.results.iter().map(|result| result.outcome.len()).sum();
         self.work_bytes += STEP_BYTES + block.batch.bytes().len() + results;
@@ -265,7 +265,7 @@ impl<S: Storage, I: Storage> PastServer<S, I> {
     }
 }
 
-impl Draft {
+impl PageDraft {
     fn is_full(&self) -> bool {
         self.page.changes.len() >= self.limit || self.bytes >= PAGE_BYTES_MAX
     }

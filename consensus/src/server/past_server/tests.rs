@@ -5,7 +5,7 @@ use conclave_ledger::fixture::counted;
 use conclave_ledger::fixture::counting::CountingStorage;
 use conclave_ledger::fixture::leasing::{Leasing, attaching};
 use conclave_ledger::memory_storage::MemoryStorage;
-use conclave_ledger::past::{Latest, Step, changes_in};
+use conclave_ledger::past::{IndexStep, Latest, changes_in};
 use conclave_ledger::storage::{Entry, Storage, TableReader as _};
 use conclave_protocol::fixture::ADMIN;
 use conclave_protocol::frames::browse_wire::Unavailable;
@@ -16,7 +16,7 @@ use conclave_protocol::kv::call::{
 };
 use conclave_protocol::kv::limits::BLOCK_ANSWER_BYTES_MAX;
 use conclave_protocol::kv::{Row, Transaction};
-use conclave_protocol::past::{Cause, Change, Page, Place, Selection};
+use conclave_protocol::past::{Change, ChangeCause, ChangePlace, Page, Selection};
 use conclave_protocol::table::Table;
 use conclave_protocol::types::{Sequence, Timestamp};
 use conclave_protocol::wire;
@@ -78,7 +78,7 @@ impl Recorded {
 }
 
 fn indexed<S: Storage>(mut server: Server<S>) -> Server<S> {
-    while server.index().step().unwrap() != Step::None {
+    while server.index().step().unwrap() != IndexStep::None {
         server.index().write().unwrap();
     }
     server
@@ -124,7 +124,7 @@ fn rows(server: &mut Server, keys: &KeyRange, at: Sequence, limit: u32) -> State
 }
 
 fn period(keys: &KeyRange, after: Sequence, through: Sequence) -> Selection {
-    Selection::Period { keys: keys.clone(), from: Place::start_of(after.next()), through }
+    Selection::Period { keys: keys.clone(), from: ChangePlace::start_of(after.next()), through }
 }
 
 fn call(op: Op) -> (u8, Vec<u8>) {
@@ -188,14 +188,14 @@ fn the_rows_at_each_height_and_the_changes_between_two_are_those_of_the_state() 
             let mut state = ledger.state(base, keys);
             for change in read(&mut server, period(keys, base, at), limit).changes {
                 let origin = change.origin.clone().unwrap();
-                assert_eq!(origin.organization.is_some(), origin.cause == Cause::Write);
+                assert_eq!(origin.organization.is_some(), origin.cause == ChangeCause::Write);
                 causes.push(origin.cause);
                 apply(&mut state, change);
             }
             assert_eq!(state, expected, "seed {seed} at {at}");
         }
     }
-    assert!(causes.contains(&Cause::Expiry));
+    assert!(causes.contains(&ChangeCause::Expiry));
 }
 
 /// Each block has keys from all over the range, and more bytes than one page may read.
@@ -352,9 +352,9 @@ fn only_an_application_writes_events() {
     let mut change = read(&mut ledger.server(), all, 9).changes.remove(0);
     let events = EventPrefixes([("app".to_owned(), "app.events/".to_owned())].into());
     for (cause, key, is_event) in [
-        (Cause::Write, "app.events/1", false),
-        (Cause::Call("app".to_owned()), "app/x.events/1", false),
-        (Cause::Call("app".to_owned()), "app.events/1", true),
+        (ChangeCause::Write, "app.events/1", false),
+        (ChangeCause::Call("app".to_owned()), "app/x.events/1", false),
+        (ChangeCause::Call("app".to_owned()), "app.events/1", true),
     ] {
         (change.origin.as_mut().unwrap().cause, change.key) = (cause, key.into());
         change.attribute(&events, |_| Ok::<_, Infallible>(None)).unwrap();

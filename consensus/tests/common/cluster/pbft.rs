@@ -8,7 +8,7 @@ use conclave_crypto::signature::Signed;
 use conclave_engines::pbft::Pbft;
 use conclave_engines::pbft::message::Message;
 use conclave_protocol::kind;
-use conclave_protocol::message::{Batch, Change, Rejoin};
+use conclave_protocol::message::{Batch, BatchChange, Rejoin};
 use conclave_protocol::statements::certificate::Statement;
 use conclave_protocol::types::{Epoch, ReplicaId};
 use std::sync::Arc;
@@ -51,13 +51,13 @@ impl PbftCluster {
     }
 
     /// Signs a Rejoin as this replica, as an attacker might replay it.
-    pub fn rejoin(&self, id: u16, epoch: u64, nonce: u64) -> Change {
+    pub fn rejoin(&self, id: u16, epoch: u64, nonce: u64) -> BatchChange {
         let value = Rejoin {
             epoch: Epoch(epoch),
             replica: ReplicaId(id),
             nonce: digest("test-nonce", &[&nonce.to_le_bytes()]),
         };
         let key = replica_key(id);
-        Change::Rejoin(Signed::sign(value, &key, &self.cluster()))
+        BatchChange::Rejoin(Signed::sign(value, &key, &self.cluster()))
     }
 }

@@ -15,7 +15,7 @@ impl Consortium {
 
     fn call_once(&mut self, seed: u8, key: &str, json: &str) -> Result<String, Failure> {
         let application = &format!("script#{key}");
-        let call = applications::Request { kind: Kind::Call, application, json };
+        let call = applications::Request { kind: RequestKind::Call, application, json };
         let answer = Answer::decode(&self.result(seed, call.encode())).unwrap();
         assert!(answer.reply.is_ok() || answer.writes.is_empty());
         answer.reply

@@ -25,8 +25,11 @@ impl Consortium {
 
     /// The fuel of a query of the bank.
     fn fuel_of_query(&self) -> Result<u64, conclave_protocol::table::StorageError> {
-        let query =
-            applications::Request { kind: Kind::Query, application: "bank", json: r#""supply""# };
+        let query = applications::Request {
+            kind: RequestKind::Query,
+            application: "bank",
+            json: r#""supply""#,
+        };
         let mut fuel = 0;
         self.ledger.read_metered(&key(ADMIN).public(), &query.encode(), &mut fuel).map(|_| fuel)
     }
@@ -72,7 +75,8 @@ fn only_an_owner_has_native_code_rehearsed_and_no_block_does() {
     let mut cluster = Consortium::with_code();
     let inquiry = Inquiry::Rehearse(deployment(1, r#"[{"Put":["a",1]}]"#)).encode();
     let advice = |seed| {
-        let Ok(Found::State(state)) = cluster.ledger.read(&key(seed).public(), &inquiry) else {
+        let Ok(ReadOutcome::State(state)) = cluster.ledger.read(&key(seed).public(), &inquiry)
+        else {
             panic!("no answer")
         };
         Advice::decode(&state.answer)

@@ -3,7 +3,7 @@
 use super::*;
 use conclave_application::Input;
 use conclave_consensus::host::{ReadOutput, ReadPermission};
-use conclave_consensus::server::reads::{Read, Reads};
+use conclave_consensus::server::reads::{QueuedRead, Reads};
 use conclave_protocol::applications::{Advice, Inquiry};
 use conclave_protocol::frames::read_wire::{Consistency, Question};
 use conclave_protocol::governance::{PROPOSAL_LIFE_MS, RecoveryPart, extended};
@@ -68,7 +68,8 @@ impl Consortium {
     }
 
     fn inquire(&self, seed: u8, inquiry: &Inquiry) -> Vec<u8> {
-        let Ok(Found::State(state)) = self.ledger.read(&key(seed).public(), &inquiry.encode())
+        let Ok(ReadOutcome::State(state)) =
+            self.ledger.read(&key(seed).public(), &inquiry.encode())
         else {
             panic!("no answer")
         };
@@ -229,10 +230,11 @@ fn after_a_long_query_another_organization_reads_before_all_clients_of_this_one(
         let question = Question {
             token: 0,
             consistency: Consistency::Stale,
-            operations: request(Kind::Query, "5000000"),
+            operations: request(RequestKind::Query, "5000000"),
         };
-        let token =
-            reads.ask(Read { connection: seed, client: key(seed).public(), question }).unwrap();
+        let token = reads
+            .ask(QueuedRead { connection: seed, client: key(seed).public(), question })
+            .unwrap();
         reads.ready(token, Sequence(0));
     }
     let host = LedgerHost::new(cluster.ledger, reads);

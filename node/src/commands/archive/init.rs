@@ -1,10 +1,10 @@
 //! `archive init`: writes the marker of a replica's archive.
 
-use super::Place;
+use super::ArchiveLocation;
 use crate::commands::ledger::{Home, unreadable};
 use crate::commands::{CommandError, tell};
 use crate::storage::OpenError;
-use conclave_archive::Found;
+use conclave_archive::ArchivePresence;
 use conclave_config::ExitCode;
 use conclave_config::archive::Location;
 use conclave_config::files::sync_parent;
@@ -28,15 +28,15 @@ pub(super) struct Init {
 
 impl Init {
     pub(super) fn run(self) -> Result<Vec<(&'static str, Value)>, CommandError> {
-        let (home, place) = (Home::load(&self.home)?, Place::of_home(&self.home)?);
+        let (home, place) = (Home::load(&self.home)?, ArchiveLocation::of_home(&self.home)?);
         let (cluster, store) = (home.genesis.cluster(), || place.store(Some(&self.home)));
         let found = match &place.0 {
-            Location::Folder(path) if !path.exists() => Found::Nothing,
+            Location::Folder(path) if !path.exists() => ArchivePresence::Nothing,
             Location::Folder(_) | Location::Bucket { .. } => {
                 conclave_archive::find(&store()?, cluster).map_err(|it| place.fault(it))?
             }
         };
-        let first = if let Found::Archive(first) = found {
+        let first = if let ArchivePresence::Archive(first) = found {
             first
         } else {
             let wanted = self.first_block(&home, found)?;
@@ -45,7 +45,7 @@ impl Init {
             }
             conclave_archive::init(&store()?, cluster, wanted).map_err(|it| place.fault(it))?
         };
-        if found != Found::Nothing {
+        if found != ArchivePresence::Nothing {
             tell(
                 "this archive has blocks already, and goes on; for a new one, name another place in node.toml",
             );
@@ -59,13 +59,14 @@ impl Init {
             ("archive", json!(place.0.to_string())),
             ("cluster", json!(cluster)),
             ("first_block", json!(first)),
-            ("new", json!(found == Found::Nothing)),
+            ("new", json!(found == ArchivePresence::Nothing)),
         ])
     }
 
     /// The lowest block that the store or the replica has. The replica uploads those that the store lacks.
-    fn first_block(&self, home: &Home, found: Found) -> Result<Sequence, CommandError> {
-        let stored = if let Found::Unmarked(first) = found { first } else { Sequence(u64::MAX) };
+    fn first_block(&self, home: &Home, found: ArchivePresence) -> Result<Sequence, CommandError> {
+        let stored =
+            if let ArchivePresence::Unmarked(first) = found { first } else { Sequence(u64::MAX) };
         let ledger = match home.ledger() {
             Err(CommandError::Open(OpenError::Missing { .. })) => return Ok(Sequence(1)),
             opened => opened?,

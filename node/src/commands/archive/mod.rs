@@ -48,7 +48,7 @@ enum ArchiveCommand {
 
 /// The archive that a command reads.
 #[derive(Clone, Debug, clap::Args)]
-struct Source {
+struct ArchiveArguments {
     /// A folder, or s3://BUCKET/PREFIX [default: the archive of --home].
     #[arg(value_name = "URL", required_unless_present = "home")]
     archive: Option<String>,
@@ -61,16 +61,16 @@ struct Source {
 }
 
 /// An open archive.
-struct Opened {
+struct OpenArchive {
     archive: Archive,
     genesis: Genesis,
-    place: Place,
+    place: ArchiveLocation,
     /// `None` if the user has no directory for it.
     memory: Option<Memory>,
 }
 
 /// The location of an archive, which begins each sentence about it.
-struct Place(Location);
+struct ArchiveLocation(Location);
 
 pub(crate) fn run(args: ArchiveArgs) -> Result<(), CommandError> {
     let facts = match args.command {
@@ -81,8 +81,8 @@ pub(crate) fn run(args: ArchiveArgs) -> Result<(), CommandError> {
     Ok(print(&mut std::io::stdout(), args.output, facts)?)
 }
 
-impl Source {
-    fn open(&self) -> Result<Opened, CommandError> {
+impl ArchiveArguments {
+    fn open(&self) -> Result<OpenArchive, CommandError> {
         let home = || self.home.as_deref().expect("it is required without the other arguments");
         let genesis = match &self.genesis {
             Some(file) => genesis::load(file)?,
@@ -95,19 +95,19 @@ impl Source {
             )
         };
         let place = match &self.archive {
-            Some(url) => Place(url.parse().map_err(invalid)?),
-            None => Place::of_home(home())?,
+            Some(url) => ArchiveLocation(url.parse().map_err(invalid)?),
+            None => ArchiveLocation::of_home(home())?,
         };
         let archive = Archive::open(place.store(self.home.as_deref())?, &genesis)
             .map_err(|it| place.fault(it))?;
         let memory = Memory::of(&archive).map_err(|it| place.fault(it))?;
-        Ok(Opened { archive, genesis, place, memory })
+        Ok(OpenArchive { archive, genesis, place, memory })
     }
 
     /// The last block with a request in the ledger of the stopped replica that writes this archive, or why that is not known.
     fn last_request(&self, archive: &Archive) -> Result<Sequence, String> {
         let path = self.home.as_deref().ok_or("no --home was given")?;
-        let own = Place::of_home(path).and_then(|it| it.store(Some(path)));
+        let own = ArchiveLocation::of_home(path).and_then(|it| it.store(Some(path)));
         if !own.is_ok_and(|it| archive.is_in(&it)) {
             return Err("the home does not name this archive".to_owned());
         }
@@ -123,7 +123,7 @@ impl Source {
     }
 }
 
-impl Place {
+impl ArchiveLocation {
     fn of_home(home: &Path) -> Result<Self, CommandError> {
         NodeConfig::load(home)?.archive.map(Self).ok_or_else(|| {
             let file = home.join(conclave_config::home::node_config::FILE_NAME);

@@ -1,15 +1,15 @@
 //! `archive replay`: audits an archive's blocks as `ledger audit` does an export's, and saves the state after any of them.
 
-use super::{Opened, Source, bar};
+use super::{ArchiveArguments, OpenArchive, bar};
 use crate::commands::ledger::decisions::Decisions;
-use crate::commands::ledger::start::Start;
+use crate::commands::ledger::start::StartingState;
 use crate::commands::ledger::{Output, print, scratch, write_state};
 use crate::commands::snapshot_input::{BUFFER_BYTES, fault, secret};
 use crate::commands::{ACCEPT_INCOMPLETE, CommandError, create_output, unwritable};
 use crate::machine::Machine;
 use crate::new_file::NewFile;
 use crate::storage::{RocksStorage, SharedResources};
-use conclave_archive::{ArchiveError, Listed, Memory, Step};
+use conclave_archive::{ArchiveError, ListedObject, Memory, ReplayBlock};
 use conclave_config::program::streams::{remarks, takes_standard_output};
 use conclave_config::program::when::{When, Zone};
 use conclave_config::{ExitCode, date};
@@ -29,7 +29,7 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Replay {
     #[command(flatten)]
-    source: Source,
+    source: ArchiveArguments,
     /// Begin at the state in this snapshot file [default: at the archive's last snapshot before the end].
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
@@ -79,7 +79,7 @@ impl Replay {
         let end = self.reachable_end(&mut opened, from, wanted)?;
         let reached = match start.as_ref().filter(|_| end == from) {
             None => execute(&mut opened, start.as_ref(), end, &mut state, &mut decisions)?,
-            Some(Start { target, ledger, .. }) => Reached {
+            Some(StartingState { target, ledger, .. }) => Reached {
                 header: target.header.clone(),
                 certificate: Some(target.certificate.clone()),
                 block: stored_block(ledger, from).ok(),
@@ -89,7 +89,7 @@ impl Replay {
         let root = reached.certificate.as_ref().map(|it| it.checkpoint.state_root);
         let mut facts = vec![
             ("began_at", json!(began)),
-            ("snapshot_height", json!(start.as_ref().map(Start::height))),
+            ("snapshot_height", json!(start.as_ref().map(StartingState::height))),
             ("executed_blocks", json!(header.height.0 - from.0)),
             ("height", json!(header.height)),
             ("time", json!(date(header.timestamp))),
@@ -139,7 +139,7 @@ impl Replay {
     /// The block that `--until` names, or else the newest one whose state the archive has.
     fn wanted_end(
         &self,
-        Opened { archive, place, memory, .. }: &mut Opened,
+        OpenArchive { archive, place, memory, .. }: &mut OpenArchive,
     ) -> Result<Sequence, CommandError> {
         let (zone, until) =
             (self.zone.clone().unwrap_or_default(), self.until.unwrap_or(When::Now));
@@ -171,7 +171,7 @@ impl Replay {
     /// The block with which a replay from the state at `from` ends. It is below `wanted` only if the user has accepted that.
     fn reachable_end(
         &self,
-        Opened { archive, place, .. }: &mut Opened,
+        OpenArchive { archive, place, .. }: &mut OpenArchive,
         from: Sequence,
         wanted: Sequence,
     ) -> Result<Sequence, CommandError> {
@@ -205,16 +205,18 @@ impl Replay {
     /// Moves the state to a snapshot at or below `end`, unless it begins at the genesis. Returns words for that start.
     fn begin(
         &self,
-        opened: &mut Opened,
+        opened: &mut OpenArchive,
         end: Sequence,
         state: &mut State,
-    ) -> Result<(Option<Start>, String), CommandError> {
-        let Opened { archive, genesis, place, .. } = opened;
+    ) -> Result<(Option<StartingState>, String), CommandError> {
+        let OpenArchive { archive, genesis, place, .. } = opened;
         let is_chosen = self.from_genesis || self.from.is_some();
         let listed = if is_chosen { Ok(None) } else { archive.snapshot_below(end) };
         let (start, name) = match (&self.from, listed.map_err(|it| place.fault(it))?) {
-            (Some(file), _) => (Start::of_file(file, genesis, state)?, file.display().to_string()),
-            (None, Some(listed @ Listed { bytes: length, .. })) => {
+            (Some(file), _) => {
+                (StartingState::of_file(file, genesis, state)?, file.display().to_string())
+            }
+            (None, Some(listed @ ListedObject { bytes: length, .. })) => {
                 let ((name, bytes), bar) = (archive.snapshot(listed), bar());
                 bar.set_length(length);
                 let input = BufReader::with_capacity(BUFFER_BYTES, bar.wrap_read(bytes));
@@ -233,7 +235,7 @@ impl Replay {
                         place.fault(ArchiveError::of_snapshot(&name, error))
                     })
                 };
-                let start = Start::of_snapshot(restore, genesis, state)?;
+                let start = StartingState::of_snapshot(restore, genesis, state)?;
                 listed.check_height(start.height()).map_err(|it| place.fault(it))?;
                 (start, name)
             }
@@ -262,13 +264,13 @@ impl Replay {
 
 /// Checks the clients' signatures in the blocks up to `end`, and executes them.
 fn execute(
-    opened: &mut Opened,
-    start: Option<&Start>,
+    opened: &mut OpenArchive,
+    start: Option<&StartingState>,
     end: Sequence,
     state: &mut State,
     decisions: &mut Decisions,
 ) -> Result<Reached, CommandError> {
-    let Opened { archive, genesis, place, .. } = opened;
+    let OpenArchive { archive, genesis, place, .. } = opened;
     let (cluster, keys) = (genesis.cluster(), KeyCache::default());
     // A checkpoint proves more than a commit certificate, which no hash covers. A store must not be able to fail the audit by altering one.
     let mut chain = Chain::new(genesis, &|_, _| Ok(()));
@@ -286,8 +288,9 @@ fn execute(
     let (from, bar) = (state.height(), bar());
     bar.set_length(end.0 - from.0);
     let mut reached = None;
-    let executed =
-        archive.steps((from, end), |Step { block, segment, certificate, end: ended, .. }| {
+    let executed = archive.steps(
+        (from, end),
+        |ReplayBlock { block, segment, certificate, end: ended, .. }| {
             let height = block.header.height;
             let wrong = |why| {
                 place.error(format!("block {height} of {} fails its audit: {why}", segment.name()))
@@ -307,14 +310,15 @@ fn execute(
             }
             bar.set_position(height.0 - from.0);
             Ok(())
-        });
+        },
+    );
     executed.map_err(|it| place.fault(it))??;
     Ok(reached.expect("the end lies above the start"))
 }
 
 /// Checks the snapshot while it is written.
 fn save(
-    opened: &Opened,
+    opened: &OpenArchive,
     state: &State,
     Reached { header, certificate, block }: Reached,
     path: &Path,

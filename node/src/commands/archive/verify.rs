@@ -1,8 +1,8 @@
 //! `archive verify`: checks an archive with the genesis, and with what its user knows from elsewhere.
 
-use super::{Opened, Source, bar};
+use super::{ArchiveArguments, OpenArchive, bar};
 use crate::commands::{CommandError, open_input, unwritable};
-use conclave_archive::{Bookmark, Known, Memory};
+use conclave_archive::{Bookmark, Memory, PriorKnowledge};
 use conclave_config::files::write_whole;
 use conclave_config::program::command_line::on_disk;
 use conclave_config::{ExitCode, bounded, date, text};
@@ -25,7 +25,7 @@ const FIRST_CHECK: &str = "none, so this one cannot know whether the oldest or n
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Verify {
     #[command(flatten)]
-    source: Source,
+    source: ArchiveArguments,
     /// Read only what is new since the check that wrote this file, and then update the file [default: read everything].
     #[arg(long, value_name = "FILE", value_parser = on_disk())]
     bookmark: Option<PathBuf>,
@@ -40,7 +40,7 @@ pub(super) struct Verify {
 impl Verify {
     pub(super) fn run(self) -> Result<Vec<(&'static str, Value)>, CommandError> {
         let bookmark = self.bookmark.as_deref().map_or(Ok(None), read_bookmark)?;
-        let Opened { mut archive, genesis, place, memory } = self.source.open()?;
+        let OpenArchive { mut archive, genesis, place, memory } = self.source.open()?;
         let pins =
             self.pin.iter().map(|it| read_pin(it, &genesis)).collect::<Result<Vec<_>, _>>()?;
         let bar = bar();
@@ -48,7 +48,8 @@ impl Verify {
             bar.set_length(all);
             bar.set_position(done);
         };
-        let known = Known { memory: memory.as_ref(), bookmark: bookmark.as_ref(), pins: &pins };
+        let known =
+            PriorKnowledge { memory: memory.as_ref(), bookmark: bookmark.as_ref(), pins: &pins };
         let verified = conclave_archive::verify(&mut archive, &genesis, known, &progress);
         let verified = verified.map_err(|it| place.fault(it))?;
         let (now, window) = (

@@ -1,6 +1,6 @@
 //! Calls and ordered queries of applications in `ledger show` and `ledger export`.
 
-use conclave_protocol::applications::{Answer, Kind, Request, Write};
+use conclave_protocol::applications::{Answer, Request, RequestKind, Write};
 use conclave_protocol::call_json::{bytes, merged};
 use conclave_protocol::message::{BlockResult, SignedRequest};
 use conclave_protocol::outcome::Outcome;
@@ -15,10 +15,10 @@ pub(super) fn json(request: &SignedRequest, result: &BlockResult) -> Option<(Val
         return None;
     };
     let asked = match Request::decode(operations) {
-        Some(Request { kind: Kind::Call, application, json }) => {
+        Some(Request { kind: RequestKind::Call, application, json }) => {
             json!({ "application": application, "call": json })
         }
-        Some(Request { kind: Kind::Query, application, json }) => {
+        Some(Request { kind: RequestKind::Query, application, json }) => {
             json!({ "application": application, "query": json })
         }
         None => bytes("operations", operations),

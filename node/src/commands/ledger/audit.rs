@@ -3,13 +3,13 @@
 //! Each block is made from the signed and hashed bytes of its line alone. Then the line is written again from the block,
 //! and has to be the same: so its readable fields say what the bytes say. Finally the block is executed.
 //!
-//! The export of a pruned ledger is audited from a snapshot ([`Start`]). Its blocks up to that snapshot are checked in
+//! The export of a pruned ledger is audited from a snapshot ([`StartingState`]). Its blocks up to that snapshot are checked in
 //! the same way, but not executed.
 
 use super::block::Block;
 use super::decisions::Decisions;
 use super::export_line::ExportLine;
-use super::start::Start;
+use super::start::StartingState;
 use super::{Home, Output, print, scratch};
 use crate::commands::{CommandError, open_input};
 use crate::machine::Machine;
@@ -55,8 +55,8 @@ pub(super) fn run(
         |members: &_, committed: &_| protocol.verify_certificate(&cluster, members, committed);
     let (_directory, mut replay) = scratch::create(&genesis, &SharedResources::default())?;
     let start = match (home, snapshot) {
-        (Some(home), _) => Some(Start::of_home(home, (&genesis, &commits), &mut replay)?),
-        (None, Some(file)) => Some(Start::of_file(file, &genesis, &mut replay)?),
+        (Some(home), _) => Some(StartingState::of_home(home, (&genesis, &commits), &mut replay)?),
+        (None, Some(file)) => Some(StartingState::of_file(file, &genesis, &mut replay)?),
         (None, None) => None,
     };
     let decisions = Decisions::after_those_of(replay.registry());
@@ -87,7 +87,7 @@ pub(super) fn run(
         let message = format!("{} holds no block", export.display());
         return Err(CommandError::new(ExitCode::InvalidInput, message));
     }
-    let snapshot = audit.start.as_ref().map(Start::height);
+    let snapshot = audit.start.as_ref().map(StartingState::height);
     if let Some(start) =
         audit.start.as_ref().filter(|it| bad.is_none() && audit.height < it.height())
     {
@@ -146,7 +146,7 @@ struct Audit<'a> {
     keys: KeyCache,
     /// The height of the last block that was found right.
     height: Sequence,
-    start: Option<Start>,
+    start: Option<StartingState>,
     /// The height of the first line, once that is read.
     first: Option<Sequence>,
     decisions: Decisions,
@@ -201,7 +201,7 @@ impl Audit<'_> {
     /// Checks that a line with this height may come next.
     fn expect(&self, height: Option<u64>) -> Result<(), String> {
         let next = self.height.next();
-        match (self.start.as_ref().map(Start::height), self.first) {
+        match (self.start.as_ref().map(StartingState::height), self.first) {
             _ if height == Some(next.0) => Ok(()),
             (Some(snapshot), None) if height.is_some_and(|it| (1..=snapshot.next().0).contains(&it)) => Ok(()),
             (Some(snapshot), None) => Err(format!(

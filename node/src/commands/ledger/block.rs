@@ -14,7 +14,7 @@ use conclave_protocol::kv::{
     Answer, Compare, KeyValue, Operation, OperationResult, Target, Transaction,
 };
 use conclave_protocol::message::{
-    BlockHeader, BlockResult, Change, CheckpointCertificate, RequestBody, SignedRequest,
+    BatchChange, BlockHeader, BlockResult, CheckpointCertificate, RequestBody, SignedRequest,
 };
 use conclave_protocol::outcome::Outcome;
 use conclave_protocol::protocols::EngineKind;
@@ -215,16 +215,16 @@ impl Block {
     }
 }
 
-fn change(change: &Change) -> Value {
+fn change(change: &BatchChange) -> Value {
     match change {
-        Change::Rejoin(rejoin) => json!({
+        BatchChange::Rejoin(rejoin) => json!({
             "rejoin": rejoin.value.replica,
             "nonce": rejoin.value.nonce,
             "epoch": rejoin.value.epoch,
             "signature": rejoin.signature,
         }),
-        Change::Version(switch) => json!({ "switch": switch }),
-        Change::Configure(configure) => json!({ "configure": configure }),
+        BatchChange::Version(switch) => json!({ "switch": switch }),
+        BatchChange::Configure(configure) => json!({ "configure": configure }),
     }
 }
 

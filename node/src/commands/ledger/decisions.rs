@@ -6,7 +6,7 @@ use conclave_crypto::digest::Digest;
 use conclave_ledger::blocks::StoredBlock;
 use conclave_ledger::registry::Registry;
 use conclave_protocol::governance::{Closed, Closing, Notice, Operation, Reply};
-use conclave_protocol::message::{BlockHeader, Change};
+use conclave_protocol::message::{BatchChange, BlockHeader};
 use conclave_protocol::tagged;
 use conclave_protocol::types::ClientId;
 use serde::Serialize;
@@ -86,19 +86,19 @@ impl Decisions {
     pub(crate) fn after(&mut self, block: &StoredBlock, registry: &Registry) {
         let header = &block.header;
         match block.batch.change.as_ref().filter(|_| header.next_epoch != header.epoch) {
-            Some(Change::Version(switch)) => {
+            Some(BatchChange::Version(switch)) => {
                 let voters = registry.membership().members.iter();
                 let keys = voters.filter(|it| switch.has_consent_of(it.id)).map(|it| it.key);
                 self.add(header, format!("switch to version {}", switch.version), None, keys);
             }
-            Some(Change::Configure(configure)) => {
+            Some(BatchChange::Configure(configure)) => {
                 let voters: Vec<_> = configure.members.iter().map(|it| it.id.to_string()).collect();
                 let (epoch, voters) = (header.next_epoch, voters.join(", "));
                 let what =
                     format!("a decided change takes effect: epoch {epoch} has the voters {voters}");
                 self.add(header, what, None, []);
             }
-            Some(Change::Rejoin(_)) | None => {}
+            Some(BatchChange::Rejoin(_)) | None => {}
         }
         for (key, operation) in std::mem::take(&mut self.requests) {
             if needs_no_vote(&operation) {

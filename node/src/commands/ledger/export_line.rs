@@ -11,7 +11,7 @@ use conclave_protocol::bundle::BundlePath;
 use conclave_protocol::commit_proof::CommitCertificateText;
 use conclave_protocol::json_comparison::compare;
 use conclave_protocol::message::{
-    Batch, BlockHeader, BlockResult, Change, CheckpointCertificate, Configure, Rejoin,
+    Batch, BatchChange, BlockHeader, BlockResult, CheckpointCertificate, Configure, Rejoin,
     SignedRequest,
 };
 use conclave_protocol::types::{Epoch, ReplicaId, Sequence, Timestamp};
@@ -148,13 +148,13 @@ enum ChangeText {
 }
 
 impl ChangeText {
-    fn change(self) -> Change {
+    fn change(self) -> BatchChange {
         match self {
             Self::Rejoin { rejoin: replica, nonce, epoch, signature } => {
-                Change::Rejoin(Signed { value: Rejoin { epoch, replica, nonce }, signature })
+                BatchChange::Rejoin(Signed { value: Rejoin { epoch, replica, nonce }, signature })
             }
-            Self::Version { switch } => Change::Version(switch),
-            Self::Configure { configure } => Change::Configure(configure),
+            Self::Version { switch } => BatchChange::Version(switch),
+            Self::Configure { configure } => BatchChange::Configure(configure),
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::storage::{Kind, Layered, RocksStorage};
 use conclave_config::ExitCode;
 use conclave_consensus::host::journals;
 use conclave_crypto::{Digest, SecretKey};
-use conclave_engines::journaled::{Journaled, JournaledBatch, Standing, candidates};
+use conclave_engines::journaled::{BatchStanding, Journaled, JournaledBatch, candidates};
 use conclave_ledger::blocks::{awaits_certified_state, stored_block};
 use conclave_ledger::executor::Executor;
 use conclave_ledger::own_snapshot::OwnSnapshot;
@@ -99,7 +99,7 @@ impl<'a> Extension<'a> {
     pub(in crate::commands) fn execute(&mut self, undecided: bool) -> Result<usize, CommandError> {
         let mut requests = 0;
         while let Some(next) =
-            self.next().filter(|it| undecided || it.standing == Standing::Decided)
+            self.next().filter(|it| undecided || it.standing == BatchStanding::Decided)
         {
             let committed = next.committed.clone();
             let sequence = committed.sequence;

@@ -3,13 +3,13 @@
 //! The journal is not touched, so the replica keeps its votes. The old ledger is kept, with the list of changed results.
 
 use super::block::request;
-use super::start::Start;
+use super::start::StartingState;
 use super::{Home, Output, print};
 use crate::commands::snapshot_input::progress_bar;
 use crate::commands::{CommandError, tell};
 use crate::machine;
 use crate::storage::replacement::Replacement;
-use crate::storage::{Cause, Kind, RocksStorage};
+use crate::storage::{Kind, RocksStorage, StorageCause};
 use conclave_config::ExitCode;
 use conclave_crypto::Digest;
 use conclave_ledger::blocks::StoredBlock;
@@ -102,7 +102,7 @@ fn build(
         let mut replay = machine::replay_keeping_blocks(Arc::clone(draft), &home.genesis)
             .map_err(|error| failed(&path, error))?;
         if let Some(file) = snapshot {
-            Start::of_file(file, &home.genesis, &mut replay)?;
+            StartingState::of_file(file, &home.genesis, &mut replay)?;
         }
         let mut changes =
             Changes::create(&replacement.old()).map_err(|error| failed(&path, error))?;
@@ -176,7 +176,7 @@ impl Changes {
 
 fn refused(ledger: &Path, error: RebuildError) -> CommandError {
     let (code, advice) = match &error {
-        RebuildError::Storage(cause) if Cause::of(&cause.reason) == Cause::Damage => {
+        RebuildError::Storage(cause) if StorageCause::of(&cause.reason) == StorageCause::Damage => {
             (ExitCode::Io, NEEDS_BLOCKS)
         }
         RebuildError::Storage(_) => return failed(ledger, error),

@@ -21,14 +21,14 @@ use std::sync::Arc;
 use tempfile::TempDir;
 
 /// A state that the genesis proves, and a ledger with the ends of the epochs before it.
-pub(crate) struct Start {
+pub(crate) struct StartingState {
     pub(crate) ledger: RocksStorage,
     pub(crate) target: TransferTarget,
     /// The directory of `ledger`, if that was restored from a file. It is deleted after the ledger is closed.
     _directory: Option<TempDir>,
 }
 
-impl Start {
+impl StartingState {
     /// Checks a replica's own snapshot with `genesis` alone, and moves the replay to it.
     pub(super) fn of_home(
         home: &Home,

@@ -1,7 +1,7 @@
 //! `ledger verify`: checks everything in a ledger against what the genesis proves.
 
 use super::extended::Reach;
-use super::start::Start;
+use super::start::StartingState;
 use super::state::AWAITS_CERTIFIED_STATE;
 use super::{Doubt, Home, Output, exit_code, height, in_use, print, scratch};
 use crate::commands::{ACCEPT_INCOMPLETE, CommandError, tell};
@@ -72,7 +72,7 @@ pub(super) fn run(
 
 /// The findings that are printed.
 #[derive(Default)]
-struct Found {
+struct VerifyFindings {
     height: Sequence,
     blocks_checked: u64,
     certified_first: Option<Sequence>,
@@ -86,7 +86,7 @@ struct Found {
     bad: Option<(Option<Sequence>, String)>,
 }
 
-impl From<Verified> for Found {
+impl From<Verified> for VerifyFindings {
     fn from(verified: Verified) -> Self {
         Self {
             only_stored: verified.only_stored(),
@@ -102,7 +102,7 @@ impl From<Verified> for Found {
     }
 }
 
-fn check(home: &Home, snapshot: Option<&Path>) -> Result<Found, CommandError> {
+fn check(home: &Home, snapshot: Option<&Path>) -> Result<VerifyFindings, CommandError> {
     let storage = match home.ledger() {
         Err(CommandError::Open(OpenError::Corrupt { reason, .. })) => {
             return Ok(check_prefix(home, reason));
@@ -133,20 +133,20 @@ fn check_ledger(
     home: &Home,
     storage: &RocksStorage,
     snapshot: Option<&Path>,
-) -> Result<Found, CommandError> {
+) -> Result<VerifyFindings, CommandError> {
     let held = height(storage);
     // A ledger that was never started holds nothing, and nothing in it can be wrong.
     if matches!(held, Ok(Sequence(0)))
         && storage.last(Table::Meta, None).is_ok_and(|row| row.is_none())
     {
-        return Ok(Found::default());
+        return Ok(VerifyFindings::default());
     }
     // Until the next start has finished the replacement, the state does not follow from the blocks.
     if awaits_certified_state(storage).is_ok_and(|awaits| awaits) {
-        return Ok(Found {
+        return Ok(VerifyFindings {
             height: held.unwrap_or_default(),
             bad: Some((None, AWAITS_CERTIFIED_STATE.to_owned())),
-            ..Found::default()
+            ..VerifyFindings::default()
         });
     }
     let cluster = home.genesis.cluster();
@@ -165,7 +165,7 @@ fn check_ledger(
     {
         let (_directory, mut replay) = scratch::create(&home.genesis, &home.resources)?;
         if let Some(file) = snapshot {
-            let height = Start::of_file(file, &home.genesis, &mut replay)?.height();
+            let height = StartingState::of_file(file, &home.genesis, &mut replay)?.height();
             refuse_gap(height, found)?;
             began = Some((found.first, height));
         }
@@ -177,11 +177,11 @@ fn check_ledger(
         }
     }
     let mut found = match verified {
-        Ok(verified) => Found { began, ..Found::from(verified) },
-        Err(error) => Found {
+        Ok(verified) => VerifyFindings { began, ..VerifyFindings::from(verified) },
+        Err(error) => VerifyFindings {
             height: held.unwrap_or_default(),
             bad: Some((None, error.to_string())),
-            ..Found::default()
+            ..VerifyFindings::default()
         },
     };
     if found.bad.is_none() {
@@ -207,14 +207,14 @@ fn refuse_gap(snapshot: Sequence, ledger: &Verified) -> Result<(), CommandError>
 
 /// Reads a ledger whose write-ahead log is damaged as far as the damage. The first lost block is
 /// the one after the last that is left.
-fn check_prefix(home: &Home, reason: String) -> Found {
+fn check_prefix(home: &Home, reason: String) -> VerifyFindings {
     let path = home.path(Kind::Ledger);
     let salvaged = RocksStorage::open_damaged(Kind::Ledger, &path, &home.resources);
     let left = salvaged.ok().and_then(|(storage, _)| height(&storage).ok());
-    Found {
+    VerifyFindings {
         height: left.unwrap_or_default(),
         bad: Some((left.map(Sequence::next), reason)),
-        ..Found::default()
+        ..VerifyFindings::default()
     }
 }
 

@@ -19,7 +19,7 @@ use conclave_crypto::Digest;
 use conclave_ledger::blocks::header;
 use conclave_ledger::storage::Storage;
 use conclave_protocol::types::Sequence;
-use report::Report;
+use report::RecoveryReport;
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -87,7 +87,7 @@ pub fn run(args: RecoverArgs, out: &mut impl Write) -> Result<(), CommandError> 
     extension.execute(false)?;
     let decided = extension.height();
     let undecided_requests = extension.execute(!args.decided_only)?;
-    let mut report = Report {
+    let mut report = RecoveryReport {
         survivors: &survivors,
         roster: extension.roster(),
         faults: genesis.faults(),

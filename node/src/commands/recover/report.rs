@@ -10,7 +10,7 @@ use std::io::{self, Write};
 use std::path::Path;
 
 /// The findings of one recovery.
-pub(super) struct Report<'a> {
+pub(super) struct RecoveryReport<'a> {
     pub(super) survivors: &'a [Survivor<'a>],
     /// The roster at the end of the result.
     pub(super) roster: Roster,
@@ -32,7 +32,7 @@ pub(super) struct Report<'a> {
     pub(super) file: Option<&'a Path>,
 }
 
-impl Report<'_> {
+impl RecoveryReport<'_> {
     /// Prints the report for people.
     pub(super) fn print(&self, out: &mut impl Write) -> io::Result<()> {
         for survivor in self.survivors {

@@ -10,7 +10,7 @@ use conclave_config::program::streams::{Destination, is_standard_output};
 use conclave_crypto::{Digest, Signed};
 use conclave_ledger::memory_storage::MemoryStorage;
 use conclave_ledger::registry::Registry;
-use conclave_ledger::snapshot_file::{Part, Summary};
+use conclave_ledger::snapshot_file::{SnapshotPart, Summary};
 use conclave_ledger::storage::{Durability, Entry, Storage as _, WriteBatch};
 use conclave_protocol::governance::seals::{GENERATION_ROWS, Generation};
 use conclave_protocol::membership::Genesis;
@@ -31,7 +31,7 @@ pub(super) fn run(file: &Path, genesis: &Genesis, path: &Path) -> Result<Facts, 
     let mut registry = Spool::beside(path).map_err(refused)?;
     let mut generations = Spool::beside(path).map_err(refused)?;
     let summary = snapshot.read(genesis, &mut |part| {
-        let Part::Row(table, key, row) = part else { return Ok(()) };
+        let SnapshotPart::Row(table, key, row) = part else { return Ok(()) };
         let spool = match (table, key) {
             (Table::Store, _) => &mut store,
             (Table::Registry, _) => &mut registry,

@@ -4,7 +4,7 @@ use super::{Facts, describe};
 use crate::commands::ledger::{Extension, Home, unreadable};
 use crate::commands::snapshot_input::{BUFFER_BYTES, fault, progress_bar, secret};
 use crate::commands::{CommandError, create_output, incomplete, own_replica, unwritable};
-use crate::http::order::Order;
+use crate::http::order::OperatorOrder;
 use crate::http::snapshot::{DECIDED_HEADER, PATH, READY_HEADER, Request, STALL_MAX};
 use crate::new_file::NewFile;
 use crate::storage::{Kind, Layered, holder};
@@ -12,7 +12,7 @@ use conclave_config::ExitCode;
 use conclave_config::home::node_config::NodeHome;
 use conclave_consensus::host::journals;
 use conclave_ledger::blocks::awaits_certified_state;
-use conclave_ledger::snapshot_file::{self, Chunks, Part, SnapshotError};
+use conclave_ledger::snapshot_file::{self, Chunks, SnapshotError, SnapshotPart};
 use conclave_protocol::types::Sequence;
 use indicatif::DecimalBytes;
 use serde_json::json;
@@ -25,7 +25,7 @@ use std::time::Duration;
 const ROWS_PER_STEP: u64 = 256;
 
 /// The bytes of a snapshot, and what their replica knows beyond it.
-struct Source {
+struct SnapshotDownload {
     bytes: Box<dyn Read>,
     /// The highest block that may have been acknowledged, as far as the replica knows.
     last_block: Sequence,
@@ -49,7 +49,7 @@ pub(super) fn run(
         Some(_) => running(&NodeHome::load(directory)?, wait_s)?,
         None => stopped(&home)?,
     };
-    let Source { bytes, last_block, is_ready, is_running } = source;
+    let SnapshotDownload { bytes, last_block, is_ready, is_running } = source;
     if !is_ready && !accept_incomplete {
         let state = if is_running { "is not ready" } else { "is stopped" };
         return Err(incomplete(&format!("the replica {state}, and others may have later blocks")));
@@ -60,9 +60,9 @@ pub(super) fn run(
     let mut tee = Tee { from: bytes, to: &mut target, copied: 0, show: &show, write_error: None };
     let (input, mut rows) = (BufReader::with_capacity(BUFFER_BYTES, &mut tee), 0);
     let read = snapshot_file::read(input, &home.genesis, None, &secret(), &mut |part| {
-        if let Part::Rows(count) = part {
+        if let SnapshotPart::Rows(count) = part {
             bar.set_length(count);
-        } else if let Part::Row(..) = part {
+        } else if let SnapshotPart::Row(..) = part {
             rows += 1;
             if rows % ROWS_PER_STEP == 0 {
                 bar.set_position(rows);
@@ -94,19 +94,19 @@ pub(super) fn run(
     Ok(facts)
 }
 
-fn running(home: &NodeHome, wait_s: u64) -> Result<Source, CommandError> {
-    let request = Request { order: Order::new((), &home.key, &home.cluster), wait_s };
+fn running(home: &NodeHome, wait_s: u64) -> Result<SnapshotDownload, CommandError> {
+    let request = Request { order: OperatorOrder::new((), &home.key, &home.cluster), wait_s };
     let response =
         own_replica::post(home, PATH, &request, Duration::from_secs(wait_s) + STALL_MAX)?;
     let decided = response.header(DECIDED_HEADER).and_then(|height| height.parse().ok());
     let is_ready = decided.is_some() && response.header(READY_HEADER) == Some("true");
     let last_block = Sequence(decided.unwrap_or(0));
-    Ok(Source { bytes: Box::new(response.body), last_block, is_ready, is_running: true })
+    Ok(SnapshotDownload { bytes: Box::new(response.body), last_block, is_ready, is_running: true })
 }
 
 /// A stopped ledger holds only the state after its last block, so that block has to be the certified one, unless the
 /// replica prunes and so keeps an older state too.
-fn stopped(home: &Home) -> Result<Source, CommandError> {
+fn stopped(home: &Home) -> Result<SnapshotDownload, CommandError> {
     let uncertified = || {
         let message = "the replica is stopped, and its ledger does not end at a certified state; start it and save again";
         CommandError::new(ExitCode::Refused, message)
@@ -126,7 +126,7 @@ fn stopped(home: &Home) -> Result<Source, CommandError> {
     extension.take(journal.into_iter().collect());
     let last_block = extension.last_left().unwrap_or(tip.height);
     let bytes = Box::new(Chunks::new(writer));
-    Ok(Source { bytes, last_block, is_ready: false, is_running: false })
+    Ok(SnapshotDownload { bytes, last_block, is_ready: false, is_running: false })
 }
 
 /// Writes to the file whatever is read.

@@ -28,7 +28,7 @@ use std::path::Path;
 
 /// The facts that the journal's storage has about its log.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Expected {
+pub(crate) struct ExpectedLog {
     /// The log's id.
     pub(crate) id: [u8; 8],
     /// The last record that the storage holds without the log.
@@ -59,11 +59,11 @@ impl Replay {
     /// # Errors
     /// `InvalidData` where the file is not this log, was cut, or a write before the last is damaged, `Unsupported`
     /// where a later build wrote it; else what the file system says.
-    pub(crate) fn read(path: &Path, expected: Expected) -> Result<Self> {
+    pub(crate) fn read(path: &Path, expected: ExpectedLog) -> Result<Self> {
         Self::of(&Image::read(path)?, expected)
     }
 
-    pub(super) fn of(image: &Image, expected: Expected) -> Result<Self> {
+    pub(super) fn of(image: &Image, expected: ExpectedLog) -> Result<Self> {
         let format = Format::of_file(&image.bytes, expected.id)?;
         check_length(&image.bytes, expected.bytes)?;
         let unknown = |layout| Format { layout, segment_bytes: SEGMENT_BYTES };
@@ -99,7 +99,7 @@ fn check_length(bytes: &[u8], recorded: Option<u64>) -> Result<()> {
 struct Scan<'a> {
     image: &'a Image,
     format: Format,
-    expected: Expected,
+    expected: ExpectedLog,
     /// The payloads of the intact records above the flushed one.
     intact: BTreeMap<u64, Vec<u8>>,
     /// The bytes that the headers of the other records claim.
@@ -109,7 +109,7 @@ struct Scan<'a> {
 }
 
 impl<'a> Scan<'a> {
-    fn new(image: &'a Image, format: Format, expected: Expected) -> Self {
+    fn new(image: &'a Image, format: Format, expected: ExpectedLog) -> Self {
         let (intact, broken, newest) = Default::default();
         let mut scan = Self { image, format, expected, intact, broken, newest };
         let mut position = HEADER_BYTES as usize;

@@ -17,7 +17,7 @@ struct Sample {
     bytes: Vec<u8>,
     last: Range<usize>,
     writes: Vec<(u64, Vec<u8>)>,
-    expected: Expected,
+    expected: ExpectedLog,
     layout: Layout,
 }
 
@@ -51,7 +51,7 @@ impl Sample {
         let flushed = if is_closed { writes.len() as u64 } else { FLUSHED };
         writes.retain(|(number, _)| *number > flushed);
         let bytes = fs::read(&path).expect("our own file")[..FILE_BYTES].to_vec();
-        let expected = Expected { id: ID, flushed, bytes: Some(FILE_BYTES as u64), is_closed };
+        let expected = ExpectedLog { id: ID, flushed, bytes: Some(FILE_BYTES as u64), is_closed };
         Self { bytes, last, writes, expected, layout }
     }
 

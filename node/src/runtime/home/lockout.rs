@@ -4,7 +4,7 @@
 //! the engine can tell it why.
 
 use super::Identity;
-use crate::runtime::Shared;
+use crate::runtime::NodeState;
 use crate::runtime::home_queue::{HomeEvent, HomeHandle};
 use crate::runtime::peer_directory::PeerDirectory;
 use crate::transport::PeerMeshHandle;
@@ -36,7 +36,7 @@ impl Lockout {
     }
 
     /// Whether a voter or the leader has been missing for so long that the next round is due.
-    pub(super) fn is_due(&mut self, shared: &Shared) -> bool {
+    pub(super) fn is_due(&mut self, shared: &NodeState) -> bool {
         let may_change = shared.metrics.governance.consented.get() > ClusterVersion::FIRST.0.into();
         let is_whole = shared.voters_up() >= shared.members.voters() && shared.leader().is_some();
         if is_whole || !may_change {

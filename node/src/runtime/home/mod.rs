@@ -14,9 +14,9 @@ pub(crate) use lockout::Lockout;
 
 use super::executor_thread::Task;
 use super::home_queue::{HomeEvent, HomeHandle};
-use super::inbox::{Inbox, Source};
+use super::inbox::{Inbox, InboxSource};
 use super::peer_directory::PeerDirectory;
-use super::{Ended, Shared};
+use super::{NodeState, StopReason};
 use crate::storage::{Kind, RocksStorage};
 use crate::transport::{ClientEndpointHandle, PeerMeshHandle};
 use conclave_config::ConfigError;
@@ -76,12 +76,12 @@ pub(crate) struct HomeThread<M> {
     pub directory: Arc<PeerDirectory>,
     pub mesh: PeerMeshHandle,
     pub clients: ClientEndpointHandle,
-    pub shared: Arc<Shared>,
+    pub shared: Arc<NodeState>,
 }
 
 /// The home thread's memory between its turns.
 #[derive(Default)]
-struct Seen {
+struct HomeThreadState {
     /// The inode and the time of the last change of each file.
     files: BTreeMap<&'static str, Option<(u64, i64, i64)>>,
     /// The roster at the last look, and the one by which clients were last disconnected.
@@ -96,7 +96,7 @@ struct Seen {
 
 /// The message with which this replica closes clients' connections while it waits to be admitted. Unreadable files are ignored
 /// here, because the home thread reports them.
-pub(crate) fn introduction(home: &Path, shared: &Shared) -> Option<String> {
+pub(crate) fn introduction(home: &Path, shared: &NodeState) -> Option<String> {
     shared.members.is_outsider().then(|| {
         let owner = OwnerFile::of_home(home).ok().flatten().map(|file| file.owner.value.key);
         Introduction::new(owner, owner_file::first_keys(home).ok().flatten().as_ref()).to_string()
@@ -105,7 +105,7 @@ pub(crate) fn introduction(home: &Path, shared: &Shared) -> Option<String> {
 
 impl<M> HomeThread<M> {
     pub(crate) fn run(mut self) {
-        let (mut seen, mut due) = (Seen::default(), Instant::now());
+        let (mut seen, mut due) = (HomeThreadState::default(), Instant::now());
         loop {
             let event = self.events.recv_timeout(due.saturating_duration_since(Instant::now()));
             if self.handle.is_stopped() {
@@ -126,7 +126,7 @@ impl<M> HomeThread<M> {
     }
 
     /// Does what is due after each pause.
-    fn look(&mut self, seen: &mut Seen) -> Result<(), StorageError> {
+    fn look(&mut self, seen: &mut HomeThreadState) -> Result<(), StorageError> {
         self.disconnect_revoked(seen);
         if let Some(consent) = self.changed(seen, consent_file::FILE_NAME, ConsentFile::of_home) {
             self.consent(&consent)?;
@@ -135,7 +135,7 @@ impl<M> HomeThread<M> {
             self.shared.home.lock().status.owner = Some(file.owner.value.key);
             let event = ReplicaEvent::Owner(file.number, Box::new(file.owner));
             // The queues refuse an event of the process only when the run is ending.
-            let _ = self.replica.push(Source::Internal, 0, event);
+            let _ = self.replica.push(InboxSource::Internal, 0, event);
         }
         // The next start reports a file that is not valid.
         let config = |home: PathBuf| Ok(NodeConfig::load(&home).ok());
@@ -164,7 +164,7 @@ impl<M> HomeThread<M> {
         self.look_at_data(seen)
     }
 
-    fn look_at_data(&mut self, seen: &mut Seen) -> Result<(), StorageError> {
+    fn look_at_data(&mut self, seen: &mut HomeThreadState) -> Result<(), StorageError> {
         self.instances.iter().try_for_each(|instance| instance.check_place())?;
         if seen.files_checked.is_none_or(|last| last.elapsed() >= FILES_PAUSE) {
             seen.files_checked = Some(Instant::now());
@@ -204,7 +204,7 @@ impl<M> HomeThread<M> {
     }
 
     /// Disconnects the clients that were revoked by the last look. The pause lets a key that revoked itself get its reply.
-    fn disconnect_revoked(&self, seen: &mut Seen) {
+    fn disconnect_revoked(&self, seen: &mut HomeThreadState) {
         let roster = self.shared.members.roster();
         let [last, applied] = &mut seen.rosters;
         if last.as_ref().map(Arc::as_ptr) != applied.as_ref().map(Arc::as_ptr) {
@@ -217,7 +217,7 @@ impl<M> HomeThread<M> {
     /// Reads a file of the home if it has changed since the last look. An invalid one is reported once.
     fn changed<T>(
         &self,
-        seen: &mut Seen,
+        seen: &mut HomeThreadState,
         name: &'static str,
         read: impl FnOnce(PathBuf) -> Result<Option<T>, ConfigError>,
     ) -> Option<T> {
@@ -239,12 +239,16 @@ impl<M> HomeThread<M> {
         self.instances.iter().try_for_each(|instance| instance.raise_format_for(file.version))?;
         let Identity { member, key, .. } = &self.identity;
         let consent = Signed::sign(file.consent(member.id), key, &self.known.cluster());
-        let _ = self.executor.push(Source::Internal, 0, LedgerTask::Consent(consent.into()).into());
+        let _ = self.executor.push(
+            InboxSource::Internal,
+            0,
+            LedgerTask::Consent(consent.into()).into(),
+        );
         Ok(())
     }
 
     /// Passes the newest members on to the mesh and the home, and ends the run if this replica's own entry has changed.
-    fn follow_members(&mut self, seen: &mut Seen) -> Result<(), StorageError> {
+    fn follow_members(&mut self, seen: &mut HomeThreadState) -> Result<(), StorageError> {
         self.known.follow_ledger(&self.reader, &self.shared.members.roster())?;
         if seen.published.as_ref() != Some(self.known.file()) {
             seen.published = Some(self.known.file().clone());
@@ -264,7 +268,7 @@ impl<M> HomeThread<M> {
             replica_keys::next_key(home).ok().flatten().is_some_and(|key| key.public() == own.key)
         };
         if starts_again {
-            self.shared.failure.end(Ended::EntryChanged(Box::new(own.clone())));
+            self.shared.failure.end(StopReason::EntryChanged(Box::new(own.clone())));
         }
         Ok(())
     }

@@ -6,7 +6,7 @@ use conclave_ledger::blocks::LedgerHandle;
 use conclave_ledger::executor::unfinished_recovery;
 use conclave_ledger::storage::TableReader;
 use conclave_protocol::membership::Genesis;
-use conclave_protocol::message::{Change, EpochEnd};
+use conclave_protocol::message::{BatchChange, EpochEnd};
 use conclave_protocol::table::{StorageError, Table};
 use std::ops::ControlFlow;
 
@@ -49,17 +49,19 @@ impl Survey {
     fn follow(&mut self, end: &EpochEnd) {
         self.epoch = end.next.epoch.0;
         match &end.batch.change {
-            Some(Change::Version(switch)) => {
+            Some(BatchChange::Version(switch)) => {
                 let has_consented = |id| switch.consents.iter().any(|it| it.value.replica == id);
                 self.findings.left_behind =
                     end.next.ids().filter(|id| !has_consented(*id)).collect();
             }
-            Some(Change::Configure(next)) if next.limits.key_bytes_max != self.key_bytes_max => {
+            Some(BatchChange::Configure(next))
+                if next.limits.key_bytes_max != self.key_bytes_max =>
+            {
                 self.key_bytes_max = next.limits.key_bytes_max;
                 self.key_bytes_ever = self.key_bytes_ever.max(self.key_bytes_max);
                 self.search = (self.key_bytes_max < self.key_bytes_ever).then(Vec::new);
             }
-            Some(Change::Configure(_) | Change::Rejoin(_)) | None => {}
+            Some(BatchChange::Configure(_) | BatchChange::Rejoin(_)) | None => {}
         }
     }
 

@@ -13,13 +13,13 @@ use tokio::time::timeout;
 
 use super::super::admission::HalfOpenSlot;
 use super::super::counters::Refusals;
-use super::super::inbound::{End, FrameReader, Pools, read_first_frame, write_hello};
+use super::super::inbound::{FrameReader, Pools, StreamEnd, read_first_frame, write_hello};
 use super::super::lane::{Lane, write_lane};
 use super::widening::widen;
-use super::{ClientEvent, Connected, ConnectionId, ConnectionSlot, Shared};
+use super::{ClientEndpointState, ClientEvent, Connected, ConnectionId, ConnectionSlot};
 
 /// Accepts connections until the endpoint is closed. Tasks are bounded by the quotas.
-pub(super) async fn accept(shared: Arc<Shared>) {
+pub(super) async fn accept(shared: Arc<ClientEndpointState>) {
     let Some(endpoint) = shared.endpoint.endpoint() else { return };
     while let Some(incoming) = endpoint.accept().await {
         if let Some((incoming, slot)) = shared.gate.admit(incoming, &shared.refusals) {
@@ -28,7 +28,7 @@ pub(super) async fn accept(shared: Arc<Shared>) {
     }
 }
 
-async fn serve(shared: Arc<Shared>, incoming: quinn::Incoming, slot: HalfOpenSlot) {
+async fn serve(shared: Arc<ClientEndpointState>, incoming: quinn::Incoming, slot: HalfOpenSlot) {
     let address = incoming.remote_address();
     let greeted = timeout(shared.limits.hello_time, async {
         let connection = incoming.await.inspect_err(|error| {
@@ -64,39 +64,43 @@ async fn serve(shared: Arc<Shared>, incoming: quinn::Incoming, slot: HalfOpenSlo
 }
 
 /// A client whose key and hello were accepted.
-struct Admitted {
+struct AdmittedClient {
     client: PublicKey,
     slot: ConnectionSlot,
     replies: SendStream,
     requests: RecvStream,
 }
 
-async fn admit(shared: &Arc<Shared>, connection: &Connection) -> Result<Admitted, End> {
+async fn admit(
+    shared: &Arc<ClientEndpointState>,
+    connection: &Connection,
+) -> Result<AdmittedClient, StreamEnd> {
     if WireProtocol::Client.is_outdated(connection) {
-        return Err(End::Fault(
+        return Err(StreamEnd::Fault(
             CloseCode::Version,
             WireProtocol::Client.upgrade_advice().to_owned(),
         ));
     }
     let client = tls::peer_key(connection).ok_or_else(|| {
-        End::Fault(CloseCode::NotAllowed, "the handshake showed no key".to_owned())
+        StreamEnd::Fault(CloseCode::NotAllowed, "the handshake showed no key".to_owned())
     })?;
     // This comes first, so that a stranger takes no client's place.
     if !(shared.allowed)(&client) {
         let words = shared.introduction.read().clone();
-        return Err(End::Fault(
+        return Err(StreamEnd::Fault(
             CloseCode::NotAllowed,
             words.unwrap_or_else(|| "no longer registered".to_owned()),
         ));
     }
     let slot = shared
         .admit_key(client, connection)
-        .map_err(|reason| End::Fault(CloseCode::Quota, reason))?;
+        .map_err(|reason| StreamEnd::Fault(CloseCode::Quota, reason))?;
     // Asked again only now: a revocation either finds this connection and closes it, or shows here.
     if !(shared.allowed)(&client) {
-        return Err(End::Fault(CloseCode::NotAllowed, "no longer registered".to_owned()));
+        return Err(StreamEnd::Fault(CloseCode::NotAllowed, "no longer registered".to_owned()));
     }
-    let (mut replies, mut requests) = connection.accept_bi().await.map_err(|_| End::Closed)?;
+    let (mut replies, mut requests) =
+        connection.accept_bi().await.map_err(|_| StreamEnd::Closed)?;
     let hello = read_first_frame(&mut requests).await?;
     // A client that was away while this address changed hands names no replica, and asks for the ends of epochs.
     let answer = if (Hello { to: Hello::NO_REPLICA, ..shared.expected() }).require(&hello).is_ok() {
@@ -106,7 +110,7 @@ async fn admit(shared: &Arc<Shared>, connection: &Connection) -> Result<Admitted
         shared.answer()
     };
     write_hello(&mut replies, &[], &answer).await?;
-    Ok(Admitted { client, slot, replies, requests })
+    Ok(AdmittedClient { client, slot, replies, requests })
 }
 
 /// Whether the client has simply closed the connection, as a short command does once nearer replicas have replied.
@@ -135,9 +139,9 @@ fn describe_failure(error: &ConnectionError) -> String {
     }
 }
 
-fn refuse(shared: &Shared, connection: &Connection, end: End) {
+fn refuse(shared: &ClientEndpointState, connection: &Connection, end: StreamEnd) {
     let address = connection.remote_address();
-    if let End::Fault(code, reason) = end {
+    if let StreamEnd::Fault(code, reason) = end {
         connection.close(code.code(), reason.as_bytes());
         let Refusals { quota_refused, hellos_refused, .. } = &*shared.refusals;
         if code == CloseCode::Quota { quota_refused } else { hellos_refused }.add(1);
@@ -155,29 +159,31 @@ fn refuse(shared: &Shared, connection: &Connection, end: End) {
     }
 }
 
-fn log_failed_handshake(shared: &Shared, address: SocketAddr, reason: &str) {
+fn log_failed_handshake(shared: &ClientEndpointState, address: SocketAddr, reason: &str) {
     if let Some(others) = shared.warnings.pass() {
         tracing::warn!(%address, reason, others, "a client's connection was not made");
     }
 }
 
 /// Serves a client until its connection ends.
-async fn run(shared: &Arc<Shared>, connection: Connection, admitted: Admitted) {
-    let Admitted { client, slot, replies, requests } = admitted;
+async fn run(shared: &Arc<ClientEndpointState>, connection: Connection, admitted: AdmittedClient) {
+    let AdmittedClient { client, slot, replies, requests } = admitted;
     let id = shared.next_id();
     let registered = Registered::new(shared, id, &slot, &connection);
     let lane = Arc::clone(&registered.connected.lane);
     let end = tokio::select! {
-        _ = connection.closed() => End::Closed,
+        _ = connection.closed() => StreamEnd::Closed,
         end = write_lane(Arc::clone(&lane), replies, || {}) => end.into(),
         end = report_free_capacity(shared, &lane) => end,
         end = widen(&connection, &shared.limits.transport, [&slot.wide_places, &shared.wide_places]) => end,
         end = read(shared, id, client, slot.pools(), requests) => end,
     };
     match end {
-        End::Closed => {}
-        End::Finished => connection.close(CloseCode::Shutdown.code(), b"the client has finished"),
-        End::Fault(code, reason) => {
+        StreamEnd::Closed => {}
+        StreamEnd::Finished => {
+            connection.close(CloseCode::Shutdown.code(), b"the client has finished")
+        }
+        StreamEnd::Fault(code, reason) => {
             connection.close(code.code(), reason.as_bytes());
             shared.traffic.misbehaved.add(1);
             if let Some(others) = shared.warnings.pass() {
@@ -190,7 +196,7 @@ async fn run(shared: &Arc<Shared>, connection: Connection, admitted: Admitted) {
 }
 
 /// Tells the sink each time that the connection has capacity for replies again. Never returns.
-async fn report_free_capacity(shared: &Shared, lane: &Lane) -> End {
+async fn report_free_capacity(shared: &ClientEndpointState, lane: &Lane) -> StreamEnd {
     loop {
         lane.room().await;
         (shared.sink)(ClientEvent::Room);
@@ -199,12 +205,12 @@ async fn report_free_capacity(shared: &Shared, lane: &Lane) -> End {
 
 /// Delivers the client's frames to the sink.
 async fn read(
-    shared: &Arc<Shared>,
+    shared: &Arc<ClientEndpointState>,
     connection: ConnectionId,
     client: PublicKey,
     pools: Pools,
     requests: RecvStream,
-) -> End {
+) -> StreamEnd {
     let mut reader = FrameReader::new(
         requests,
         shared.frame_max.load(Ordering::Relaxed),
@@ -225,14 +231,14 @@ async fn read(
 
 /// The entry of a connection among those that can be replied to.
 struct Registered<'a> {
-    shared: &'a Arc<Shared>,
+    shared: &'a Arc<ClientEndpointState>,
     id: ConnectionId,
     connected: Arc<Connected>,
 }
 
 impl<'a> Registered<'a> {
     fn new(
-        shared: &'a Arc<Shared>,
+        shared: &'a Arc<ClientEndpointState>,
         id: ConnectionId,
         slot: &ConnectionSlot,
         connection: &Connection,

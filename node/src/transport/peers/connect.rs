@@ -13,7 +13,7 @@ use rand::RngExt as _;
 use tokio::time::{sleep, timeout};
 
 use super::super::admission::HalfOpenSlot;
-use super::super::inbound::{End, read_hello, write_hello};
+use super::super::inbound::{StreamEnd, read_hello, write_hello};
 use super::dialling::reach;
 use super::handshake_failures::{closed_because, describe_failure, log_failed_handshake};
 use super::{Class, Member, Mesh, Peer, connection, members_file};
@@ -74,11 +74,11 @@ async fn serve(mesh: Arc<Mesh>, incoming: quinn::Incoming, slot: HalfOpenSlot) {
 async fn admit(
     mesh: &Mesh,
     connection: &Connection,
-) -> Result<Option<(Arc<Member>, SendStream, RecvStream)>, End> {
+) -> Result<Option<(Arc<Member>, SendStream, RecvStream)>, StreamEnd> {
     let key = tls::peer_key(connection);
     let member = key.and_then(|key| mesh.member_with(&key)).ok_or_else(|| {
         // The membership has changed since TLS asked for it.
-        End::Fault(CloseCode::NotAllowed, "the key does not belong to a member".to_owned())
+        StreamEnd::Fault(CloseCode::NotAllowed, "the key does not belong to a member".to_owned())
     })?;
     check_version(mesh, connection)?;
     let (tag, stream) = first_stream(connection).await?;
@@ -87,7 +87,7 @@ async fn admit(
     }
     if member.id >= mesh.id {
         let reason = format!("replica {} waits to be dialled by {}", member.id, mesh.id);
-        return Err(End::Fault(CloseCode::Identity, reason));
+        return Err(StreamEnd::Fault(CloseCode::Identity, reason));
     }
     let receive = receive_hello(mesh, &member, tag, stream).await?;
     let send = send_hello(mesh, &member, connection).await?;
@@ -95,17 +95,20 @@ async fn admit(
 }
 
 /// Refuses a connection that is outdated or lacks a required capability. Before the hello every release logs the reason as a warning.
-fn check_version(mesh: &Mesh, connection: &Connection) -> Result<(), End> {
+fn check_version(mesh: &Mesh, connection: &Connection) -> Result<(), StreamEnd> {
     if WireProtocol::Peer.is_outdated(connection) {
-        return Err(End::Fault(CloseCode::Version, WireProtocol::Peer.upgrade_advice().to_owned()));
+        return Err(StreamEnd::Fault(
+            CloseCode::Version,
+            WireProtocol::Peer.upgrade_advice().to_owned(),
+        ));
     }
     let refusal = mesh.refusal(WireProtocol::Peer.version(connection));
-    refusal.map_or(Ok(()), |reason| Err(End::Fault(CloseCode::Version, reason)))
+    refusal.map_or(Ok(()), |reason| Err(StreamEnd::Fault(CloseCode::Version, reason)))
 }
 
 /// Takes the other side's first stream, and reads its first byte.
-async fn first_stream(connection: &Connection) -> Result<(u8, RecvStream), End> {
-    let mut stream = connection.accept_uni().await.map_err(|_| End::Closed)?;
+async fn first_stream(connection: &Connection) -> Result<(u8, RecvStream), StreamEnd> {
+    let mut stream = connection.accept_uni().await.map_err(|_| StreamEnd::Closed)?;
     let mut tag = [0];
     stream.read_exact(&mut tag).await?;
     Ok((tag[0], stream))
@@ -116,8 +119,8 @@ async fn send_hello(
     mesh: &Mesh,
     member: &Member,
     connection: &Connection,
-) -> Result<SendStream, End> {
-    let mut stream = connection.open_uni().await.map_err(|_| End::Closed)?;
+) -> Result<SendStream, StreamEnd> {
+    let mut stream = connection.open_uni().await.map_err(|_| StreamEnd::Closed)?;
     let _ = stream.set_priority(Class::Vote.priority());
     let hello = mesh.hello(mesh.id, member.id);
     write_hello(&mut stream, &[Class::Vote.tag()], &hello).await?;
@@ -130,27 +133,27 @@ async fn receive_hello(
     member: &Member,
     tag: u8,
     mut stream: RecvStream,
-) -> Result<RecvStream, End> {
+) -> Result<RecvStream, StreamEnd> {
     if Class::from_tag(tag) != Some(Class::Vote) {
         let reason = "the first stream is not the one for votes".to_owned();
-        return Err(End::Fault(CloseCode::Malformed, reason));
+        return Err(StreamEnd::Fault(CloseCode::Malformed, reason));
     }
     read_hello(&mut stream, &mesh.hello(member.id, mesh.id)).await?;
     Ok(stream)
 }
 
 /// Closes a connection whose hello was wrong or did not come, and says why on both sides.
-fn refuse(mesh: &Mesh, connection: &Connection, end: End) {
+fn refuse(mesh: &Mesh, connection: &Connection, end: StreamEnd) {
     let address = connection.remote_address();
     match end {
-        End::Fault(code, reason) => {
+        StreamEnd::Fault(code, reason) => {
             connection.close(code.code(), reason.as_bytes());
             mesh.refusals.hellos_refused.add(1);
             if let Some(others) = mesh.warnings.pass() {
                 tracing::warn!(%address, ?code, reason, others, "refused a peer's hello");
             }
         }
-        End::Closed | End::Finished => {
+        StreamEnd::Closed | StreamEnd::Finished => {
             connection.close(CloseCode::Malformed.code(), b"no hello");
             mesh.refusals.handshakes_failed.add(1);
             log_failed_handshake(mesh, address, &closed_because(connection));
@@ -240,12 +243,12 @@ async fn call(
     };
     match timeout(mesh.limits.hello_time, greeted).await {
         Ok(Ok((send, receive))) => Ok((connection, send, receive)),
-        Ok(Err(End::Fault(code, reason))) => {
+        Ok(Err(StreamEnd::Fault(code, reason))) => {
             connection.close(code.code(), reason.as_bytes());
             mesh.refusals.hellos_refused.add(1);
             Err(reason)
         }
-        Ok(Err(End::Closed | End::Finished)) => {
+        Ok(Err(StreamEnd::Closed | StreamEnd::Finished)) => {
             let reason = closed_because(&connection);
             connection.close(VarInt::from_u32(0), b"");
             Err(reason)

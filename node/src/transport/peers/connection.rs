@@ -13,16 +13,16 @@ use quinn::{Connection, ConnectionError, RecvStream, SendStream};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::super::inbound::{End, FrameReader};
+use super::super::inbound::{FrameReader, StreamEnd};
 use super::super::lane::{Lane, write_lane};
 use super::handshake_failures::{closed_because, log_failed_handshake};
 use super::transfers::Transfers;
 use super::{Class, Live, Member, Mesh, PeerEvent, candidacy, clock};
 
 /// The result of a task of a connection.
-enum Outcome {
+enum TaskOutcome {
     /// The connection is over.
-    Ended(End),
+    Ended(StreamEnd),
     /// The peer's stream for this class has begun.
     Begun(Class, RecvStream),
 }
@@ -56,14 +56,14 @@ pub(super) async fn run(
     for (lane, stream) in up.lanes.clone().into_iter().zip(streams) {
         let time = Arc::clone(&time);
         tasks.spawn(async move {
-            Outcome::Ended(write_lane(lane, stream, || time.ride_along()).await.into())
+            TaskOutcome::Ended(write_lane(lane, stream, || time.ride_along()).await.into())
         });
     }
     tasks.spawn(read(up.inbound(), Class::Vote, votes_in));
     let clocks = clock::compare(time, Arc::clone(member), Arc::clone(&up.candidacy));
     tasks.spawn(async move {
         clocks.await;
-        Outcome::Ended(End::Closed)
+        TaskOutcome::Ended(StreamEnd::Closed)
     });
     let end = supervise(&up, &mut tasks).await;
     if let Some((code, reason)) = fault(end) {
@@ -77,26 +77,26 @@ pub(super) async fn run(
 }
 
 /// Takes the peer's other streams as they come, until something ends the connection.
-async fn supervise(up: &LiveConnection<'_>, tasks: &mut JoinSet<Outcome>) -> End {
+async fn supervise(up: &LiveConnection<'_>, tasks: &mut JoinSet<TaskOutcome>) -> StreamEnd {
     let mut missing = vec![Class::Body, Class::Bulk];
     let mut accepted = 0;
     loop {
         tokio::select! {
-            _ = up.connection.closed() => return End::Closed,
+            _ = up.connection.closed() => return StreamEnd::Closed,
             outcome = tasks.join_next() => match outcome {
-                Some(Ok(Outcome::Begun(class, stream))) => {
+                Some(Ok(TaskOutcome::Begun(class, stream))) => {
                     let Some(at) = missing.iter().position(|other| *other == class) else {
                         return malformed(format!("a second stream for {class:?}"));
                     };
                     missing.swap_remove(at);
                     tasks.spawn(read(up.inbound(), class, stream));
                 }
-                Some(Ok(Outcome::Ended(end))) => return end,
+                Some(Ok(TaskOutcome::Ended(end))) => return end,
                 // A writer or reader that panicked takes its connection with it, and nothing else.
-                Some(Err(_)) | None => return End::Closed,
+                Some(Err(_)) | None => return StreamEnd::Closed,
             },
             stream = up.connection.accept_uni() => {
-                let Ok(stream) = stream else { return End::Closed };
+                let Ok(stream) = stream else { return StreamEnd::Closed };
                 accepted += 1;
                 if accepted > 2 {
                     return malformed("more streams than there are classes".to_owned());
@@ -107,24 +107,24 @@ async fn supervise(up: &LiveConnection<'_>, tasks: &mut JoinSet<Outcome>) -> End
     }
 }
 
-fn malformed(reason: String) -> End {
-    End::Fault(CloseCode::Malformed, reason)
+fn malformed(reason: String) -> StreamEnd {
+    StreamEnd::Fault(CloseCode::Malformed, reason)
 }
 
 /// Returns the code and the reason with which to close the connection, if the peer broke a rule.
-fn fault(end: End) -> Option<(CloseCode, String)> {
+fn fault(end: StreamEnd) -> Option<(CloseCode, String)> {
     match end {
-        End::Closed => None,
-        End::Finished => Some((CloseCode::Malformed, "a stream ended".to_owned())),
-        End::Fault(code, reason) => Some((code, reason)),
+        StreamEnd::Closed => None,
+        StreamEnd::Finished => Some((CloseCode::Malformed, "a stream ended".to_owned())),
+        StreamEnd::Fault(code, reason) => Some((code, reason)),
     }
 }
 
 /// Opens this side's streams for bodies and bulk, in this order.
-async fn open_others(connection: &Connection) -> Result<Vec<SendStream>, End> {
+async fn open_others(connection: &Connection) -> Result<Vec<SendStream>, StreamEnd> {
     let mut streams = Vec::with_capacity(3);
     for class in [Class::Body, Class::Bulk] {
-        let mut stream = connection.open_uni().await.map_err(|_| End::Closed)?;
+        let mut stream = connection.open_uni().await.map_err(|_| StreamEnd::Closed)?;
         let _ = stream.set_priority(class.priority());
         stream.write_all(&[class.tag()]).await?;
         streams.push(stream);
@@ -133,17 +133,17 @@ async fn open_others(connection: &Connection) -> Result<Vec<SendStream>, End> {
 }
 
 /// Reads the first byte of a stream.
-async fn identify(mesh: Arc<Mesh>, mut stream: RecvStream) -> Outcome {
+async fn identify(mesh: Arc<Mesh>, mut stream: RecvStream) -> TaskOutcome {
     let mut tag = [0];
     match timeout(mesh.limits.hello_time, stream.read_exact(&mut tag)).await {
         Ok(Ok(())) => match Class::from_tag(tag[0]) {
-            Some(class) => Outcome::Begun(class, stream),
-            None => Outcome::Ended(malformed(format!("a stream of unknown class {}", tag[0]))),
+            Some(class) => TaskOutcome::Begun(class, stream),
+            None => TaskOutcome::Ended(malformed(format!("a stream of unknown class {}", tag[0]))),
         },
-        Ok(Err(error)) => Outcome::Ended(error.into()),
+        Ok(Err(error)) => TaskOutcome::Ended(error.into()),
         Err(_) => {
             let reason = "a stream did not name its class in time".to_owned();
-            Outcome::Ended(End::Fault(CloseCode::TooSlow, reason))
+            TaskOutcome::Ended(StreamEnd::Fault(CloseCode::TooSlow, reason))
         }
     }
 }
@@ -159,7 +159,7 @@ struct Inbound {
 }
 
 /// Delivers the frames of one stream to the sink.
-async fn read(inbound: Inbound, class: Class, stream: RecvStream) -> Outcome {
+async fn read(inbound: Inbound, class: Class, stream: RecvStream) -> TaskOutcome {
     let Inbound { mesh, member, key, current, connection, transfers } = inbound;
     let mut reader = FrameReader::new(
         stream,
@@ -176,8 +176,8 @@ async fn read(inbound: Inbound, class: Class, stream: RecvStream) -> Outcome {
             Ok(delivery) if current.load(Ordering::Acquire) => {
                 (mesh.sink)(PeerEvent::Frames { from: member.id, class, delivery });
             }
-            Ok(_) => return Outcome::Ended(End::Closed),
-            Err(end) => return Outcome::Ended(end),
+            Ok(_) => return TaskOutcome::Ended(StreamEnd::Closed),
+            Err(end) => return TaskOutcome::Ended(end),
         }
     }
 }

@@ -49,7 +49,7 @@ struct Period {
 }
 
 /// A frame that reports its time when QUIC frees it.
-struct Timed {
+struct TimedFrame {
     bytes: Bytes,
     queued: Instant,
     transfers: Transfers,
@@ -61,7 +61,7 @@ impl Transfers {
         if bytes.len() <= PACKET_BYTES {
             return bytes;
         }
-        Bytes::from_owner(Timed { bytes, queued: Instant::now(), transfers: self.clone() })
+        Bytes::from_owner(TimedFrame { bytes, queued: Instant::now(), transfers: self.clone() })
     }
 
     pub(super) fn set_round_trip(&self, time: Duration) {
@@ -118,13 +118,13 @@ fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-impl AsRef<[u8]> for Timed {
+impl AsRef<[u8]> for TimedFrame {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
 }
 
-impl Drop for Timed {
+impl Drop for TimedFrame {
     fn drop(&mut self) {
         self.transfers.record(self.bytes.len(), self.queued, Instant::now());
     }

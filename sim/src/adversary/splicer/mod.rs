@@ -12,7 +12,7 @@ mod splices;
 
 pub(crate) use splices::Splices;
 
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use crate::structure::decode;
 use crate::to_client::ToClient;
 use conclave_engines::{pbft, tendermint};
@@ -50,10 +50,10 @@ impl Splicer {
         &mut self,
         context: &TraitorContext<'_>,
         message: &T,
-    ) -> Verdict<T> {
+    ) -> SendVerdict<T> {
         let mut sent = self.splices.lies(Some(context), message);
         sent.extend((!self.splices.random.chance(self.withheld)).then(|| message.clone()));
-        Verdict::Instead(sent)
+        SendVerdict::Instead(sent)
     }
 
     fn alter<T: Serialize + DeserializeOwned>(&mut self, reply: &mut T) {
@@ -92,7 +92,7 @@ impl Adversary for Splicer {
         context: &mut TraitorContext<'_>,
         _: ReplicaId,
         message: &pbft::message::Message,
-    ) -> Verdict<pbft::message::Message> {
+    ) -> SendVerdict<pbft::message::Message> {
         self.before(context, message)
     }
 
@@ -101,7 +101,7 @@ impl Adversary for Splicer {
         context: &mut TraitorContext<'_>,
         _: ReplicaId,
         message: &tendermint::message::Message,
-    ) -> Verdict<tendermint::message::Message> {
+    ) -> SendVerdict<tendermint::message::Message> {
         self.before(context, message)
     }
 
@@ -127,7 +127,7 @@ impl Adversary for Splicer {
         context: &mut TraitorContext<'_>,
         _: ReplicaId,
         message: &TransferMessage,
-    ) -> Verdict<TransferMessage> {
+    ) -> SendVerdict<TransferMessage> {
         self.before(context, message)
     }
 
@@ -136,7 +136,7 @@ impl Adversary for Splicer {
         context: &mut TraitorContext<'_>,
         _: u16,
         frame: &ToClient,
-    ) -> Verdict<ToClient> {
+    ) -> SendVerdict<ToClient> {
         self.before(context, frame)
     }
 

@@ -2,7 +2,7 @@
 
 use super::memory::Memory;
 use crate::random::Random;
-use crate::structure::{Form, Structure, decode, type_of};
+use crate::structure::{FieldForm, Structure, decode, type_of};
 use conclave_crypto::Digest;
 use conclave_protocol::message::Batch;
 use serde::de::DeserializeOwned;
@@ -16,8 +16,10 @@ const VARIANTS: u32 = 24;
 pub(super) type Kind = (&'static str, Vec<u8>);
 
 pub(super) fn kind_of(message: &Structure) -> Kind {
-    let choices =
-        message.fields.iter().filter(|it| matches!(it.form, Form::Variant | Form::Optional));
+    let choices = message
+        .fields
+        .iter()
+        .filter(|it| matches!(it.form, FieldForm::Variant | FieldForm::Optional));
     (message.fields[0].kind, choices.take(4).map(|it| message.bytes[it.at.start]).collect())
 }
 
@@ -33,7 +35,7 @@ pub(super) fn holders<T: DeserializeOwned>(value: &[u8], outer: &BTreeSet<u8>) -
 
 /// The variant of a message that holds a further variant.
 pub(super) fn outer_variant(message: &Structure) -> Option<u8> {
-    message.fields.get(1).filter(|inner| inner.form == Form::Variant).map(|_| message.bytes[0])
+    message.fields.get(1).filter(|inner| inner.form == FieldForm::Variant).map(|_| message.bytes[0])
 }
 
 /// Replaces one field: here alone, or wherever the message has the same value.
@@ -80,12 +82,12 @@ fn places(message: &Structure, kind: &str, value: &[u8]) -> impl Iterator<Item =
 fn replacement(message: &Structure, index: usize, memory: &Memory, random: &mut Random) -> Vec<u8> {
     let field = &message.fields[index];
     let old = message.bytes_of(field);
-    let permille = if field.form == Form::Other { 900 } else { 400 };
+    let permille = if field.form == FieldForm::Other { 900 } else { 400 };
     if let Some(other) = memory.other(field.kind, old, random).filter(|_| random.chance(permille)) {
         return other.to_vec();
     }
     match field.form {
-        Form::Number => {
+        FieldForm::Number => {
             let mut wide = [0; 8];
             wide[..old.len()].copy_from_slice(old);
             let number = u64::from_le_bytes(wide);
@@ -94,16 +96,16 @@ fn replacement(message: &Structure, index: usize, memory: &Memory, random: &mut 
             random.pick(&[less, less, more, more, turn, 0, u64::MAX]).to_le_bytes()[..old.len()]
                 .to_vec()
         }
-        Form::Variant => {
+        FieldForm::Variant => {
             [&(random.below(VARIANTS.into()) as u32).to_le_bytes(), &old[4..]].concat()
         }
-        Form::Optional => vec![0],
-        Form::List => {
+        FieldForm::Optional => vec![0],
+        FieldForm::List => {
             let items = message.children(index).map(|it| message.bytes_of(&message.fields[it]));
             let items = rearranged(items.collect(), random);
             [&(items.len() as u64).to_le_bytes(), &items.concat()[..]].concat()
         }
-        Form::Other => vec![0; old.len()],
+        FieldForm::Other => vec![0; old.len()],
     }
 }
 

@@ -7,9 +7,9 @@ use conclave_protocol::protocols::{EngineKind, Protocol};
 use conclave_sim::adversary::{self, catalogue};
 use conclave_sim::application::Workload;
 use conclave_sim::check::Violation;
-use conclave_sim::hunt::mutants::{self, Part, Searched};
+use conclave_sim::hunt::mutants::{self, MutantShard, Searched};
 use conclave_sim::hunt::stored_seeds::StoredSeeds;
-use conclave_sim::hunt::{self, Found, Hunt, Until};
+use conclave_sim::hunt::{self, Hunt, HuntResult, Until};
 use conclave_sim::mistakes::{self, Mistake};
 use conclave_sim::plan::{
     Attackers, Length, Options, Plan, RunKind, StoryChoice, Switch, Unequal, protocol_arguments,
@@ -104,7 +104,7 @@ enum Command {
         protocol: Option<Protocol>,
         /// Only one of several equal parts of the mistakes, such as 3/8
         #[arg(long, value_name = "K/N", conflicts_with = "only")]
-        part: Option<Part>,
+        part: Option<MutantShard>,
         /// The maximum number of seeds for each mistake; with 1, only the stored one is tried
         #[arg(long, value_name = "MAX", default_value_t = 2000)]
         seeds: u64,
@@ -354,7 +354,10 @@ fn main() -> ExitCode {
             };
             let all: Vec<&'static Mistake> = match only {
                 Some(mistake) => vec![mistake],
-                None => part.unwrap_or(Part::WHOLE).of(mistakes::all().filter(is_asked)).collect(),
+                None => part
+                    .unwrap_or(MutantShard::WHOLE)
+                    .of(mistakes::all().filter(is_asked))
+                    .collect(),
             };
             if unaided {
                 return hunt_unaided(&all, seeds, jobs.unwrap_or_else(cores));
@@ -653,7 +656,7 @@ fn hunt_many(order: &Hunt, setting: &Setting) -> ExitCode {
     report(&found, order, setting)
 }
 
-fn report(found: &Found, order: &Hunt, setting: &Setting) -> ExitCode {
+fn report(found: &HuntResult, order: &Hunt, setting: &Setting) -> ExitCode {
     print_line!(
         "{} seeds from {} in {:.1} s: {:.0} seeds/s on {} threads, {:.0} virtual seconds, {} answers, {} seeds run twice",
         found.seeds,

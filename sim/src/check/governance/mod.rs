@@ -27,7 +27,7 @@ use conclave_ledger::executor::Executed;
 use conclave_ledger::registry::Registry;
 use conclave_protocol::governance::{Motion, Notice, Operation, Reply, extended};
 use conclave_protocol::join::Join;
-use conclave_protocol::message::{Change, SignedRequest};
+use conclave_protocol::message::{BatchChange, SignedRequest};
 use conclave_protocol::outcome::Outcome;
 use conclave_protocol::types::{ClientId, Epoch, Sequence};
 use conclave_protocol::version::ClusterVersion;
@@ -97,17 +97,17 @@ impl Governance {
             }
         }
         match block.batch.change.as_ref().filter(|_| block.header.next_epoch != epoch) {
-            Some(Change::Version(switch)) => {
+            Some(BatchChange::Version(switch)) => {
                 if self.version.is_none() {
                     self.replicas = Replicas::of(&roles.genesis);
                 }
                 self.version = Some(switch.version);
             }
-            Some(Change::Configure(configure)) => {
+            Some(BatchChange::Configure(configure)) => {
                 self.replicas.configure(configure, roles)?;
                 self.settle();
             }
-            Some(Change::Rejoin(_)) | None => {}
+            Some(BatchChange::Rejoin(_)) | None => {}
         }
         Ok(())
     }

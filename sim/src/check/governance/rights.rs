@@ -5,11 +5,11 @@
 use super::Governance;
 use super::clients::entry_of;
 use conclave_application::Input;
-use conclave_protocol::applications::{Advice, Answer, Failure, Inquiry, Kind, Request};
+use conclave_protocol::applications::{Advice, Answer, Failure, Inquiry, Request, RequestKind};
 use conclave_protocol::governance::{Denial, Operation, Reply, extended};
 use conclave_protocol::membership::{ClientEntry, Role};
 use conclave_protocol::message::SignedRequest;
-use conclave_protocol::outcome::{Found, Outcome, Refusal};
+use conclave_protocol::outcome::{Outcome, ReadOutcome, Refusal};
 use conclave_protocol::tagged;
 use conclave_protocol::types::ClientId;
 use conclave_protocol::version::ClusterVersion;
@@ -51,9 +51,9 @@ impl Governance {
         &self,
         sender: ClientId,
         inquiry: &Inquiry,
-        found: &Found,
+        found: &ReadOutcome,
     ) -> Result<(), String> {
-        let Found::State(state) = found else { return Ok(()) };
+        let ReadOutcome::State(state) = found else { return Ok(()) };
         let holder = self.holder(&sender).ok_or("a revoked or unknown key gets advice")?;
         let is_authorized = match inquiry {
             Inquiry::Forms(_)
@@ -142,7 +142,7 @@ impl Governance {
                 }
             }
             _ => {
-                let call = Request::decode(operations).filter(|it| it.kind == Kind::Call);
+                let call = Request::decode(operations).filter(|it| it.kind == RequestKind::Call);
                 let name = call.and_then(|it| it.application.split('#').next());
                 holder == Holder::Client && name.is_none_or(|it| self.clients.may_call(&key, it))
             }

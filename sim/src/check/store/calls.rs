@@ -1,6 +1,6 @@
 //! The replies that the [`Model`] gives to calls. It knows whether a call is refused, and not with which error.
 
-use super::model::{Draft, Lease, Model};
+use super::model::{Lease, Model, RequestWrites};
 use super::rights::Rights;
 use conclave_protocol::kv::Relation;
 use conclave_protocol::kv::call::{
@@ -108,7 +108,7 @@ fn require(condition: bool) -> Option<()> {
     condition.then_some(())
 }
 
-fn run(draft: &mut Draft<'_>, op: &Op, prefix: &[u8]) -> Option<OpResult> {
+fn run(draft: &mut RequestWrites<'_>, op: &Op, prefix: &[u8]) -> Option<OpResult> {
     Some(match op {
         Op::Range(range) => {
             require(range.revision.is_none_or(|it| draft.is_at(it)))?;

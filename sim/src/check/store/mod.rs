@@ -12,7 +12,7 @@ mod rights;
 mod timers;
 mod watches;
 
-pub use reads::Decided;
+pub use reads::DecidedRevision;
 pub use watches::Watcher;
 
 use self::calls::Caller;
@@ -28,7 +28,7 @@ use conclave_protocol::kv::call::{Call, CallError, KeyRange, LeaseResponse, Repl
 use conclave_protocol::kv::{
     Answer, Compare, Operation, OperationResult, Relation, Target, Transaction,
 };
-use conclave_protocol::message::{Batch, BlockHeader, BlockResult, Change, SignedRequest};
+use conclave_protocol::message::{Batch, BatchChange, BlockHeader, BlockResult, SignedRequest};
 use conclave_protocol::outcome::{Outcome, Refusal};
 use conclave_protocol::types::{Epoch, RequestPosition, Sequence};
 use conclave_protocol::{tagged, wire};
@@ -180,8 +180,8 @@ impl Reference {
                 }
             }
         }
-        let switches =
-            matches!(batch.change, Some(Change::Version(_))) && header.next_epoch > header.epoch;
+        let switches = matches!(batch.change, Some(BatchChange::Version(_)))
+            && header.next_epoch > header.epoch;
         if switches && !roles.epochs.is_governed(header.epoch) {
             self.model.switch(height);
         }

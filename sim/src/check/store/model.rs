@@ -38,7 +38,7 @@ pub(super) struct Lease {
 }
 
 /// The writes of one request: each key once, in the order in which they were first written.
-pub(super) struct Draft<'a> {
+pub(super) struct RequestWrites<'a> {
     model: &'a Model,
     revision: Revision,
     written: Writes,
@@ -60,9 +60,9 @@ impl Model {
     }
 
     /// Begins a request in the block of this height. Before the switch, heights serve as revisions.
-    pub(super) fn draft(&self, height: Sequence) -> Draft<'_> {
+    pub(super) fn draft(&self, height: Sequence) -> RequestWrites<'_> {
         let revision = if self.revision.0 == 0 { height.0 } else { self.revision.0 + 1 };
-        Draft { model: self, revision: Revision(revision), written: Vec::new() }
+        RequestWrites { model: self, revision: Revision(revision), written: Vec::new() }
     }
 
     /// Applies the writes of a request. They take a revision if they change a key.
@@ -139,7 +139,7 @@ impl Model {
     }
 }
 
-impl Draft<'_> {
+impl RequestWrites<'_> {
     /// The state before the request.
     pub(super) fn model(&self) -> &Model {
         self.model

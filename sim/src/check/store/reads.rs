@@ -12,7 +12,7 @@ use conclave_protocol::kv::call::{CallError, Entry, KeyRange, Revision};
 
 /// The revision and the compaction that were decided at some time.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Decided {
+pub struct DecidedRevision {
     /// The revision.
     pub revision: Revision,
     /// The oldest revision that could be read.
@@ -22,8 +22,8 @@ pub struct Decided {
 impl Reference {
     /// The state of the model.
     #[must_use]
-    pub fn decided(&self) -> Decided {
-        Decided { revision: self.model.revision, compacted: self.model.compacted }
+    pub fn decided(&self) -> DecidedRevision {
+        DecidedRevision { revision: self.model.revision, compacted: self.model.compacted }
     }
 
     /// Judges the outcome of a read that has to cover `began`.
@@ -32,7 +32,7 @@ impl Reference {
     /// If it breaks a property.
     pub fn judge_read(
         &self,
-        began: Decided,
+        began: DecidedRevision,
         query: &PageQuery,
         outcome: &Result<Paged, CallError>,
         roles: &Roles,
@@ -80,7 +80,7 @@ impl Reference {
         oldest: Revision,
         is_excused: bool,
     ) -> Result<(), Broken> {
-        let Decided { revision, compacted } = self.decided();
+        let DecidedRevision { revision, compacted } = self.decided();
         if asked >= compacted && !is_excused {
             return Err((
                 COMPACTED,

@@ -4,7 +4,7 @@
 
 use crate::check::{Check, Fact, Roles};
 use conclave_crypto::Digest;
-use conclave_protocol::message::Change;
+use conclave_protocol::message::BatchChange;
 use conclave_protocol::types::{Epoch, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +39,7 @@ impl Check for Turns {
                     self.waiting.remove(&request.digest());
                     self.served = self.served.max(executed.header.epoch);
                 }
-                if let Some(Change::Rejoin(rejoin)) = &executed.batch.change
+                if let Some(BatchChange::Rejoin(rejoin)) = &executed.batch.change
                     && self.rejoined.insert(rejoin.value.replica)
                 {
                     self.served = self.served.max(executed.header.epoch);

@@ -25,7 +25,7 @@ use crate::keys;
 use crate::random::Random;
 use conclave_client_core::client_core;
 use conclave_client_core::client_session::Completion;
-use conclave_client_core::watch::{Action, StreamId};
+use conclave_client_core::watch::{StreamId, WatchAction};
 use conclave_protocol::epoch_chain::EpochLink;
 use conclave_protocol::frames::page_wire::Tip;
 use conclave_protocol::kv::call::{
@@ -65,7 +65,7 @@ pub struct CoordinationPlan {
 }
 
 /// A request that the client's session has to order.
-pub(crate) struct Order {
+pub(crate) struct CoordinationRequest {
     operations: Vec<u8>,
     intent: Intent,
 }
@@ -102,7 +102,7 @@ pub(crate) struct Coordinator {
     /// Only the first client sends any.
     probes: Option<Probes>,
     /// The requests that the core has not taken yet.
-    pub to_order: Vec<Order>,
+    pub to_order: Vec<CoordinationRequest>,
     /// The renewals to come, by their time in microseconds.
     renewals: BTreeSet<(u64, LeaseId)>,
     /// The changes of members in the last receipt that it has given a fence as a pin.
@@ -111,11 +111,11 @@ pub(crate) struct Coordinator {
     last: Option<Revision>,
 }
 
-impl Order {
-    pub(super) fn for_core(&self) -> client_core::Order {
+impl CoordinationRequest {
+    pub(super) fn for_core(&self) -> client_core::RequestToOrder {
         let is_renewal = matches!(self.intent, Intent::Renewal);
         let writes = !matches!(self.intent, Intent::Renewal | Intent::Barrier);
-        client_core::Order { operations: self.operations.clone(), writes, is_renewal }
+        client_core::RequestToOrder { operations: self.operations.clone(), writes, is_renewal }
     }
 
     /// Whether its request has at most so many bytes.
@@ -184,12 +184,12 @@ impl Coordinator {
     }
 
     /// Makes a request again whose outcome is unknown.
-    pub(super) fn repeat(&mut self, order: Order) {
+    pub(super) fn repeat(&mut self, order: CoordinationRequest) {
         self.to_order.push(order);
     }
 
     /// Goes on in a new process. It repeats the requests without a reply, and resumes each watch where it was.
-    pub(super) fn on_new_process(&mut self, unanswered: impl Iterator<Item = Order>) {
+    pub(super) fn on_new_process(&mut self, unanswered: impl Iterator<Item = CoordinationRequest>) {
         self.to_order.extend(unanswered);
         self.to_order.retain(|order| !matches!(order.intent, Intent::Barrier));
         self.reads.on_new_process();
@@ -197,7 +197,7 @@ impl Coordinator {
     }
 
     /// Carries out an action of the core's watches.
-    pub(super) fn on_watch(&mut self, fabric: &mut Fabric, core: &mut Core, action: Action) {
+    pub(super) fn on_watch(&mut self, fabric: &mut Fabric, core: &mut Core, action: WatchAction) {
         self.reads.waiting.extend(self.watchers.carry_out(fabric, core.watches(), action));
     }
 
@@ -205,7 +205,7 @@ impl Coordinator {
     pub(super) fn on_completed(
         &mut self,
         fabric: &mut Fabric,
-        order: Order,
+        order: CoordinationRequest,
         done: &Completion,
         links: &[EpochLink],
     ) {
@@ -336,7 +336,7 @@ impl Coordinator {
             12..=16 if self.plan.leases => self.step_on_lease(),
             17 | 18 => {
                 let operations = inventor.transaction().encode();
-                self.to_order.push(Order { operations, intent: Intent::None });
+                self.to_order.push(CoordinationRequest { operations, intent: Intent::None });
             }
             _ => {
                 let call = Call::Op(inventor.op());
@@ -376,7 +376,7 @@ impl Coordinator {
     }
 
     fn order(&mut self, call: &Call, intent: Intent) {
-        self.to_order.push(Order { operations: call.encode(), intent });
+        self.to_order.push(CoordinationRequest { operations: call.encode(), intent });
     }
 }
 

@@ -1,7 +1,7 @@
 //! A client's barriers and pages, one at a time. It orders a barrier if the core finds no proof for one.
 
 use super::judge;
-use crate::check::store::Decided;
+use crate::check::store::DecidedRevision;
 use crate::client::wiretap::Wiretap;
 use crate::client::witnesses::{Witnesses, Word};
 use crate::client::{Core, Reader};
@@ -39,19 +39,19 @@ pub(in crate::client) struct Reads {
     client: u16,
     /// The reads that have not begun.
     pub(super) waiting: VecDeque<Purpose>,
-    reading: Option<Reading>,
+    reading: Option<CoordinationRead>,
     /// The reads that have ended, with the tips at which they took effect.
     pub(super) ended: Vec<(Purpose, Tip)>,
     /// Whether the session has to order a barrier.
     pub(super) needs_barrier: bool,
 }
 
-struct Reading {
+struct CoordinationRead {
     purpose: Purpose,
     query: PageQuery,
     freshness: Freshness,
     /// The state that it has to cover.
-    began: Decided,
+    began: DecidedRevision,
     /// Its consistency where one replica is trusted.
     consistency: Consistency,
     /// When it is next sent, microseconds; `None` while it is in the hands of the core.
@@ -126,7 +126,7 @@ impl Reads {
 
     /// Goes on with the read for which a barrier was ordered.
     pub(super) fn on_barrier(&mut self, fabric: &Fabric, tip: Tip) {
-        let Some(Reading { purpose, query, .. }) = self.reading.take() else { return };
+        let Some(CoordinationRead { purpose, query, .. }) = self.reading.take() else { return };
         reached!("a barrier is ordered");
         let revision = query.revision.unwrap_or(tip.revision);
         if matches!(purpose, Purpose::List(_)) && (tip.compacted..=tip.revision).contains(&revision)
@@ -169,11 +169,14 @@ impl Reads {
         let reference = fabric.reference.as_ref().filter(|_| freshness == Freshness::Linearizable);
         let began = reference.map(|reference| reference.decided()).unwrap_or_default();
         let (consistency, due) = (Consistency::Linearizable, Some(fabric.now));
-        self.reading = Some(Reading { purpose, query, freshness, began, consistency, due });
+        self.reading =
+            Some(CoordinationRead { purpose, query, freshness, began, consistency, due });
     }
 
     fn finish(&mut self, fabric: &mut Fabric, outcome: &Result<Paged, CallError>) {
-        let Some(Reading { purpose, query, began, .. }) = self.reading.take() else { return };
+        let Some(CoordinationRead { purpose, query, began, .. }) = self.reading.take() else {
+            return;
+        };
         let (client, now, found) =
             (self.client, fabric.now, outcome.as_ref().map(|it| it.revision));
         fabric.trace.line(now, format_args!("c{client} read {:?}: {found:?}", query.revision));

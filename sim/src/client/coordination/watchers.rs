@@ -6,7 +6,7 @@ use crate::check::store::{COMPACTED, EVENTS, Reference, Watcher};
 use crate::fabric::Fabric;
 use crate::random::Random;
 use conclave_client_core::watch::{
-    Action, Barrier, StreamId, Update, WatchId, WatchOptions, Watches,
+    Barrier, StreamId, Update, WatchAction, WatchId, WatchOptions, Watches,
 };
 use conclave_crypto::reached;
 use conclave_protocol::frames::page_wire::Tip;
@@ -84,20 +84,20 @@ impl Watchers {
         &mut self,
         fabric: &mut Fabric,
         watches: &mut Watches,
-        action: Action,
+        action: WatchAction,
     ) -> Option<Purpose> {
         let (client, now) = (self.client, fabric.now);
         match action {
-            Action::Send(..) if now < self.lossy_until && self.random.chance(500) => {}
-            Action::Send(ReplicaId(to), request) => {
+            WatchAction::Send(..) if now < self.lossy_until && self.random.chance(500) => {}
+            WatchAction::Send(ReplicaId(to), request) => {
                 fabric.send_ask(client, to, &Arc::new(request.encode()));
             }
-            Action::Barrier => return Some(Purpose::Stall),
-            Action::Deliver { stream, update, bytes } => {
+            WatchAction::Barrier => return Some(Purpose::Stall),
+            WatchAction::Deliver { stream, update, bytes } => {
                 watches.on_read(stream, bytes, fabric.now_ms());
                 return self.deliver(fabric, stream, &update);
             }
-            Action::Contradicted(ReplicaId(replica)) => {
+            WatchAction::Contradicted(ReplicaId(replica)) => {
                 fabric.trace.line(now, format_args!("c{client} finds r{replica}'s feed false"));
                 reached!("a liar's feed is found out");
                 let roles = fabric.checks.roles();

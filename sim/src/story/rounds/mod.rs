@@ -8,9 +8,9 @@ mod script;
 mod stage;
 
 use self::script::Script;
-use self::script::Step::{self, Aim, Await, Busy, Demand, Lose, Require, Strike};
+use self::script::StoryStep::{self, Aim, Await, Busy, Demand, Lose, Require, Strike};
 use self::stage::Role::{self, A, B, C, D};
-use self::stage::Stage;
+use self::stage::RoundsStage;
 use super::{StoryEntry, Tell, ask};
 use crate::fabric::losses::Lost::{
     self, Certificate, Decided, Polka, Precommit, Prevote, Proposal,
@@ -75,13 +75,13 @@ const TICK_MS: u64 = 20;
 /// Longer than the pauses of clients, milliseconds.
 const RESTS_MS: u64 = 400;
 
-const ALL_DECIDE: Step =
+const ALL_DECIDE: StoryStep =
     Demand(LIVENESS, "the height is not decided", |it| it.executed(EVERYONE, 0));
 
-const MEND: Step = Strike(|_| vec![Fault::Mend]);
+const MEND: StoryStep = Strike(|_| vec![Fault::Mend]);
 
 /// The power of this replica fails for so many milliseconds.
-fn crash(stage: &Stage<'_>, role: Role, down_ms: u64) -> Fault {
+fn crash(stage: &RoundsStage<'_>, role: Role, down_ms: u64) -> Fault {
     Fault::Crash { id: stage.id(role), boundary: None, down: down_ms * 1000 }
 }
 
@@ -89,7 +89,7 @@ fn crash(stage: &Stage<'_>, role: Role, down_ms: u64) -> Fault {
 const FOR_GOOD_MS: u64 = 60_000;
 
 /// Nothing fails. Each height costs one sync, and an idle cluster adds one block that asks for a checkpoint.
-const GOOD_HEIGHTS: &[Step] = &[
+const GOOD_HEIGHTS: &[StoryStep] = &[
     Aim,
     Await(|it| it.executed(EVERYONE, 12)),
     // The height before counts too, and at most every fourth has a checkpoint.
@@ -102,7 +102,7 @@ const GOOD_HEIGHTS: &[Step] = &[
 ];
 
 /// A replica is down for three of its turns, which cost one timeout in all. Then it is back, and gets its turn again.
-const DEAD_PROPOSER: &[Step] = &[
+const DEAD_PROPOSER: &[StoryStep] = &[
     Aim,
     Await(|it| it.idle_ms() > 0),
     Strike(|it| vec![crash(it, B, FOR_GOOD_MS)]),
@@ -114,7 +114,7 @@ const DEAD_PROPOSER: &[Step] = &[
 
 /// B alone sees the polka and locks. The others give the round up, but wait for a late precommit before they leave it.
 /// Then B proposes its batch again.
-const CARRIED_LOCK: &[Step] = &[
+const CARRIED_LOCK: &[StoryStep] = &[
     Aim,
     Lose(&[Proposal], 0, &[A], &[D]),
     Lose(VOTES, 0, &[B], EVERYONE),
@@ -128,7 +128,7 @@ const CARRIED_LOCK: &[Step] = &[
 ];
 
 /// The same, and all clocks pass the batch's window before it is proposed again.
-const AGED_LOCK: &[Step] = &[
+const AGED_LOCK: &[StoryStep] = &[
     Aim,
     Lose(&[Proposal], 0, &[A], &[D]),
     Lose(VOTES, 0, &[B], EVERYONE),
@@ -138,7 +138,7 @@ const AGED_LOCK: &[Step] = &[
 ];
 
 /// D alone locks, restarts, and precommits nil in round 1. It still has to refuse the new batch of round 2.
-const HIDDEN_LOCK: &[Step] = &[
+const HIDDEN_LOCK: &[StoryStep] = &[
     Aim,
     Lose(&[Proposal], 0, &[A], &[C]),
     Lose(VOTES, 0, &[D], EVERYONE),
@@ -149,7 +149,7 @@ const HIDDEN_LOCK: &[Step] = &[
 ];
 
 /// C alone locks in round 0, and D alone another batch in round 1. D has to refuse C's batch in round 2.
-const TWO_LOCKS: &[Step] = &[
+const TWO_LOCKS: &[StoryStep] = &[
     Aim,
     Lose(&[Proposal], 0, &[A], &[D]),
     Lose(VOTES, 0, &[C], EVERYONE),
@@ -158,7 +158,7 @@ const TWO_LOCKS: &[Step] = &[
 ];
 
 /// D alone locks in round 0, and C alone another batch in round 1. In round 2 D has to yield to C's later polka.
-const OVERRULED_LOCK: &[Step] = &[
+const OVERRULED_LOCK: &[StoryStep] = &[
     Aim,
     Lose(&[Proposal], 0, &[A], &[C]),
     Lose(VOTES, 0, &[D], EVERYONE),
@@ -170,7 +170,7 @@ const OVERRULED_LOCK: &[Step] = &[
 ];
 
 /// A and B learn of the polka only from C's precommit, which is enough to decide in round 0.
-const POLKA_IN_PRECOMMIT: &[Step] = &[
+const POLKA_IN_PRECOMMIT: &[StoryStep] = &[
     Aim,
     Lose(&[Proposal], 0, &[A], &[D]),
     Lose(&[Prevote, Polka], 0, &[C], EVERYONE),
@@ -183,7 +183,7 @@ const POLKA_IN_PRECOMMIT: &[Step] = &[
 ];
 
 /// D sees a polka without its batch, and nobody else can precommit with A and B.
-const MISSING_BATCH: &[Step] = &[
+const MISSING_BATCH: &[StoryStep] = &[
     Aim,
     Lose(&[Proposal], 0, &[A], &[D]),
     Lose(&[Precommit, Certificate, Decided], 0, &[C], EVERYONE),
@@ -196,7 +196,7 @@ const MISSING_BATCH: &[Step] = &[
 ];
 
 /// Only D gets precommits. It leaves the height, and the others need its certificate.
-const LONE_DECISION: &[Step] = &[
+const LONE_DECISION: &[StoryStep] = &[
     Aim,
     Lose(&[Precommit, Decided], 0, EVERYONE, &[A, B, C]),
     Await(|it| it.executed(&[D], 0)),
@@ -204,7 +204,7 @@ const LONE_DECISION: &[Step] = &[
 ];
 
 /// All lock, and all precommits are lost. No timer runs, so they have to be sent again.
-const LOST_PRECOMMITS: &[Step] = &[
+const LOST_PRECOMMITS: &[StoryStep] = &[
     Aim,
     Lose(&[Precommit], 0, EVERYONE, EVERYONE),
     Await(|it| it.voted(EVERYONE, PRECOMMIT, 0)),
@@ -216,7 +216,7 @@ const LOST_PRECOMMITS: &[Step] = &[
 ];
 
 /// D is down, and C restarts and may no longer prevote. A and B must not wait for a third prevote.
-const ABSTAINER: &[Step] = &[
+const ABSTAINER: &[StoryStep] = &[
     Aim,
     Lose(&[Proposal], 0, &[A], &[C, D]),
     Await(|it| it.voted(&[A, B], PREVOTE, 0)),
@@ -225,7 +225,7 @@ const ABSTAINER: &[Step] = &[
 ];
 
 /// All prevote without a record, and lose their power before any has a polka.
-const DARK_ROUND: &[Step] = &[
+const DARK_ROUND: &[StoryStep] = &[
     Aim,
     Lose(&[Prevote], 0, EVERYONE, EVERYONE),
     Await(|it| it.voted(EVERYONE, PREVOTE, 0)),
@@ -234,7 +234,7 @@ const DARK_ROUND: &[Step] = &[
 ];
 
 /// D misses the prevotes of a nil round, and follows the precommits without a timeout of its own.
-const NIL_LAGGARD: &[Step] = &[
+const NIL_LAGGARD: &[StoryStep] = &[
     Aim,
     Lose(&[Proposal], 0, &[A], EVERYONE),
     Lose(&[Prevote], 0, EVERYONE, &[D]),
@@ -248,7 +248,7 @@ const NIL_LAGGARD: &[Step] = &[
 ];
 
 /// D enters round 1 after its proposal has come, and the polka needs D's prevote.
-const LATE_ENTRANT: &[Step] = &[
+const LATE_ENTRANT: &[StoryStep] = &[
     Aim,
     Lose(&[Proposal], 0, &[A], EVERYONE),
     Lose(VOTES, 0, EVERYONE, &[D]),
@@ -261,7 +261,7 @@ const LATE_ENTRANT: &[Step] = &[
 ];
 
 /// The first client reaches only C, whose turn is three heights away.
-const LONE_REQUEST: &[Step] = &[
+const LONE_REQUEST: &[StoryStep] = &[
     Busy(false),
     Await(|it| it.idle_ms() > RESTS_MS),
     Aim,
@@ -274,7 +274,7 @@ const LONE_REQUEST: &[Step] = &[
 ];
 
 /// C hears no other replica, and forwards requests that they have decided.
-const LATE_COPIES: &[Step] = &[
+const LATE_COPIES: &[StoryStep] = &[
     Busy(false),
     Await(|it| it.idle_ms() > RESTS_MS),
     Aim,
@@ -288,7 +288,7 @@ const LATE_COPIES: &[Step] = &[
 ];
 
 /// The cluster is idle, and the replica whose turn it is loses its journal. Only its Rejoin gives the others work.
-const IDLE_REJOIN: &[Step] = &[
+const IDLE_REJOIN: &[StoryStep] = &[
     Busy(false),
     // By then the block that asks for a checkpoint is decided.
     Await(|it| it.idle_ms() > 1_500),
@@ -298,7 +298,7 @@ const IDLE_REJOIN: &[Step] = &[
 ];
 
 /// B misses its turn, and comes back to an idle cluster without its journal. Its Rejoin shows that it is there.
-const ABSENT_REJOINER: &[Step] = &[
+const ABSENT_REJOINER: &[StoryStep] = &[
     Aim,
     Strike(|it| vec![crash(it, B, FOR_GOOD_MS)]),
     Await(|it| it.is_skipped(B)),
@@ -309,7 +309,7 @@ const ABSENT_REJOINER: &[Step] = &[
 ];
 
 /// D's disks are put back to a time before a precommit that the others hold. It has to notice, and rejoin.
-const OLD_DISKS: &[Step] = &[
+const OLD_DISKS: &[StoryStep] = &[
     Aim,
     Lose(VOTES, 0, &[C], EVERYONE),
     Strike(|it| vec![Fault::Copy { id: it.id(D) }]),

@@ -42,7 +42,7 @@ pub(super) struct Course {
 }
 
 /// The replicas, and the course of the story so far.
-pub(super) struct Stage<'a> {
+pub(super) struct RoundsStage<'a> {
     pub(super) nodes: &'a [Node<Tendermint>],
     pub(super) course: &'a Course,
     pub(super) now_ms: u64,
@@ -50,7 +50,7 @@ pub(super) struct Stage<'a> {
     pub(super) waiting_ms: u64,
 }
 
-impl Stage<'_> {
+impl RoundsStage<'_> {
     /// Chooses the first height that no replica has begun, once all vote and have decided a batch.
     pub(super) fn aim(&self) -> Option<Course> {
         if !self.nodes.iter().all(is_sound) || self.highest() == 0 {

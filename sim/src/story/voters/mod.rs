@@ -32,7 +32,7 @@ const LONGEST: u64 = 2_500_000;
 const MOMENT: u64 = 25_000;
 
 /// Returns its faults once the cluster is in the state that it waits for.
-type Scene = fn(&mut Cast, &Stage<'_>) -> Option<Vec<Fault>>;
+type Scene = fn(&mut Cast, &VotersStage<'_>) -> Option<Vec<Fault>>;
 
 /// The replicas' parts in a story.
 struct Cast {
@@ -50,7 +50,7 @@ struct Cast {
 }
 
 /// The cluster as a scene sees it.
-struct Stage<'a> {
+struct VotersStage<'a> {
     nodes: &'a [Node<Family>],
     /// The time since the scene before, microseconds.
     waited: u64,
@@ -64,7 +64,7 @@ enum Ending {
     /// The replicas that run are a majority, and commit a new block.
     Commits,
     /// This function says how the story ends.
-    Judged(fn(&Cast, &Stage<'_>) -> Next),
+    Judged(fn(&Cast, &VotersStage<'_>) -> Next),
 }
 
 struct Scenes {
@@ -99,7 +99,7 @@ fn story(
 
 impl Story<Family> for Scenes {
     fn look(&mut self, nodes: &[Node<Family>], now: u64) -> Next {
-        let stage = Stage { nodes, waited: now - self.since };
+        let stage = VotersStage { nodes, waited: now - self.since };
         let is_late = stage.waited > LONGEST;
         let faults = match self.scenes.split_first() {
             Some(_) if is_late => return Next::Over(vec![Fault::Mend]),
@@ -128,7 +128,7 @@ const REQUESTS: u64 = 26;
 
 impl Scenes {
     /// Gives out the parts, once every voter has an owner.
-    fn begin(&mut self, stage: &Stage<'_>) -> Option<Vec<Fault>> {
+    fn begin(&mut self, stage: &VotersStage<'_>) -> Option<Vec<Fault>> {
         let leader = stage.leader()?;
         let voters = stage.voters(leader)?;
         let has_owners =
@@ -140,7 +140,7 @@ impl Scenes {
     }
 }
 
-impl Stage<'_> {
+impl VotersStage<'_> {
     fn node(&self, id: u16) -> &Node<Family> {
         &self.nodes[usize::from(id)]
     }

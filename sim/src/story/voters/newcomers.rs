@@ -1,6 +1,6 @@
 //! Learners and new keys that only some voters know.
 
-use super::{Cast, Ending, MOMENT, Scene, Stage, part, story, withhold};
+use super::{Cast, Ending, MOMENT, Scene, VotersStage, part, story, withhold};
 use crate::fault::Fault;
 use crate::story::figure_8::crash;
 use crate::story::{StoryEntry, Tell, ask};
@@ -23,7 +23,7 @@ const UNKNOWN_PROMOTION_SCENES: &[Scene] = &[
 ];
 
 /// Waits until the leader has appended the promotion, and keeps it from the first follower and the learner.
-pub(super) fn withhold_promotion(cast: &mut Cast, stage: &Stage<'_>) -> Option<Vec<Fault>> {
+pub(super) fn withhold_promotion(cast: &mut Cast, stage: &VotersStage<'_>) -> Option<Vec<Fault>> {
     stage.changing_leader(cast).filter(|leader| *leader == cast.leader)?;
     Some(withhold(cast.leader, &[cast.others[0], cast.spare]))
 }

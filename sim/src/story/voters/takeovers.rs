@@ -1,7 +1,7 @@
 //! Candidates of Paxos, VSR and ZAB that are behind, die, or are named by their leader.
 
 use super::newcomers::withhold_promotion;
-use super::{Cast, Ending, LONGEST, MOMENT, Scene, Stage, part, story};
+use super::{Cast, Ending, LONGEST, MOMENT, Scene, VotersStage, part, story};
 use crate::fault::Fault;
 use crate::node::Node;
 use crate::story::figure_8::{crash, cut};
@@ -65,7 +65,7 @@ const PULLED_PROMOTION_SCENES: &[Scene] = &[
     |cast, stage| stage.after(2 * MOMENT, vec![crash(cast.leader), crash(cast.spare), Fault::Mend]),
 ];
 
-fn nobody_leads(cast: &Cast, stage: &Stage<'_>) -> Next {
+fn nobody_leads(cast: &Cast, stage: &VotersStage<'_>) -> Next {
     match stage.changing_leader(cast) {
         Some(id) => Next::Broken("election safety", format!("r{id} leads with two of four voters")),
         None if stage.waited < 40 * MOMENT => Next::Wait,
@@ -94,7 +94,7 @@ const TWO_LISTS_SCENES: &[Scene] = &[
 ];
 
 /// Every majority includes the follower with the best log, so in VSR all agree on the primary of each view.
-fn one_primary(_: &Cast, stage: &Stage<'_>) -> Next {
+fn one_primary(_: &Cast, stage: &VotersStage<'_>) -> Next {
     let vote = |node: &Node<Family>| {
         let engine = node.process.as_ref()?.replica.engine().engine();
         engine.vote().filter(|_| engine.relative() == Some(Relative::Vsr))
@@ -127,7 +127,7 @@ const NAMED_SUCCESSOR_SCENES: &[Scene] = &[|cast, stage| {
     stage.after(4 * MOMENT, vec![Fault::TransferLeadership])
 }];
 
-fn another_leads(cast: &Cast, stage: &Stage<'_>) -> Next {
+fn another_leads(cast: &Cast, stage: &VotersStage<'_>) -> Next {
     if stage.leader().is_some_and(|leader| leader != cast.leader) {
         Next::Over(Vec::new())
     } else if stage.waited < 3 * MOMENT {

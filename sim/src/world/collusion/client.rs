@@ -7,11 +7,11 @@ use crate::keys;
 use crate::node::feeds::HEARTBEAT_MS;
 use crate::random::Random;
 use conclave_client_core::client_core::{
-    CallTime, Callers, ClientCore, CoreConfig, Effect, Order, Proven,
+    CallTime, Callers, ClientCore, CoreConfig, Effect, Proven, RequestToOrder,
 };
 use conclave_client_core::client_session::ClientConfig;
 use conclave_client_core::page_reader::Freshness;
-use conclave_client_core::watch::{Action, Barrier, StreamId, Update, WatchId, WatchOptions};
+use conclave_client_core::watch::{Barrier, StreamId, Update, WatchAction, WatchId, WatchOptions};
 use conclave_protocol::epoch_chain::EpochChain;
 use conclave_protocol::frames::page_wire::PageQuery;
 use conclave_protocol::frames::read_wire::Consistency;
@@ -132,7 +132,7 @@ impl Client {
                     Transaction::put(key, format!("c{} at {now}", self.index)).encode();
                 self.core.order(
                     (),
-                    Order { operations, writes: true, is_renewal: false },
+                    RequestToOrder { operations, writes: true, is_renewal: false },
                     time,
                     now_ms,
                 );
@@ -160,10 +160,10 @@ impl Client {
         while let Some(effect) = self.core.poll() {
             match effect {
                 Effect::Send(to, frame) => frames.push((to, frame.bytes)),
-                Effect::Watch(Action::Send(to, request)) => {
+                Effect::Watch(WatchAction::Send(to, request)) => {
                     frames.push((to, Arc::new(request.encode())))
                 }
-                Effect::Watch(Action::Barrier) => self.core.watches().on_barrier(None, now_ms),
+                Effect::Watch(WatchAction::Barrier) => self.core.watches().on_barrier(None, now_ms),
                 Effect::Ordered((), result) => {
                     self.is_writing = false;
                     result.into_iter().for_each(|proven| self.on_proven(&proven, guarantee, now));
@@ -180,8 +180,9 @@ impl Client {
                     let value = paged.page.entries.first().map(|it| &it.entry.value[..]);
                     guarantee.check_value("page", value, least, now);
                 }
-                Effect::Watch(Action::Deliver {
-                    update: Update::Events { events, .. }, ..
+                Effect::Watch(WatchAction::Deliver {
+                    update: Update::Events { events, .. },
+                    ..
                 }) => {
                     for event in events {
                         let seen = self.watched.get_or_insert(0);

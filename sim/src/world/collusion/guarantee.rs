@@ -4,12 +4,12 @@ use super::VICTIM;
 use crate::check::Violation;
 use crate::engine::Simulated;
 use crate::keys;
-use crate::node::{Ended, Node};
+use crate::node::{ExitReason, Node};
 use conclave_crypto::keys::KeyCache;
 use conclave_crypto::signature::{Signable as _, Signature, Signed};
 use conclave_crypto::{Digest, reached};
 use conclave_ledger::blocks::StoredBlock;
-use conclave_protocol::evidence::{Accusation, Evidence, Verdict};
+use conclave_protocol::evidence::{Accusation, Evidence, EvidenceVerdict};
 use conclave_protocol::key_changes::{KeyChange, changes_of};
 use conclave_protocol::membership::Genesis;
 use conclave_protocol::message::{Attestation, BlockHeader};
@@ -75,7 +75,7 @@ impl Guarantee {
     /// Takes the victim's new blocks, after each of its steps.
     pub(super) fn follow<E: Simulated>(&mut self, victim: &Node<E>, now: u64) {
         let Some(process) = &victim.process else { return };
-        if let Some(Ended::RolledBack(reason)) = victim.ended() {
+        if let Some(ExitReason::RolledBack(reason)) = victim.ended() {
             self.report(LEDGER, format!("it discards its journal: {reason}"), now);
         }
         let (known, tip) = (Sequence(self.blocks.len() as u64), process.ledger.executor().height());
@@ -243,7 +243,7 @@ impl Guarantee {
         });
         let mut all = proven.chain(self.accusations.iter().cloned());
         if let Some(false_one) =
-            all.find(|it| it.verdict() == Verdict::Guilty && it.culprit.0 >= self.colluders)
+            all.find(|it| it.verdict() == EvidenceVerdict::Guilty && it.culprit.0 >= self.colluders)
         {
             self.report(EVIDENCE, format!("r{} is guilty of {false_one}", false_one.culprit), now);
         }

@@ -21,7 +21,7 @@ mod network;
 pub use guarantee::{CLIENTS, EVIDENCE, LEDGER, RECEIPTS};
 
 use self::network::{Branch, Network};
-use super::Outcome;
+use super::RunOutcome;
 use crate::check::Violation;
 use crate::engine::Simulated;
 use crate::keys;
@@ -46,14 +46,14 @@ pub(crate) fn play<E: Simulated>(
     colluders: u16,
     trace: Option<Box<dyn Write>>,
     panicked: fn(u64) -> Violation,
-) -> Outcome {
+) -> RunOutcome {
     let mut random = Random::new(seed);
     let genesis = genesis(E::PROTOCOL, &mut random);
     let mut network = Network::<E>::new(genesis, colluders, random.fork(), trace);
     let ran = catch_unwind(AssertUnwindSafe(|| collude(&mut network, colluders, random)));
     let panic = ran.is_err().then(|| panicked(network.now));
     let outcome = network.outcome();
-    Outcome { violation: panic.or(outcome.violation), ..outcome }
+    RunOutcome { violation: panic.or(outcome.violation), ..outcome }
 }
 
 fn collude<E: Simulated>(network: &mut Network<E>, colluders: u16, mut random: Random) {

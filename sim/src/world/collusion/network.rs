@@ -7,10 +7,10 @@ use crate::check::{Checks, Roles};
 use crate::engine::{Simulated, translation};
 use crate::fabric::{Event, Fabric};
 use crate::keys;
-use crate::node::{Ended, Fate, Node, Speed};
+use crate::node::{ExitReason, Fate, Node, Speed};
 use crate::random::Random;
 use crate::trace::Trace;
-use crate::world::Outcome;
+use crate::world::RunOutcome;
 use conclave_crypto::signature::Signed;
 use conclave_crypto::simulation;
 use conclave_engines::pbft::message::Message;
@@ -196,14 +196,14 @@ impl<E: Simulated> Network<E> {
     }
 
     /// Makes the last checks, and sums the run up.
-    pub(super) fn outcome(mut self) -> Outcome {
+    pub(super) fn outcome(mut self) -> RunOutcome {
         self.note_ledgers();
         let receipts = self.clients.iter().flat_map(|(client, _)| &client.receipts);
         self.guarantee.check_receipts(receipts, self.now);
         self.guarantee.check_evidence(self.now);
         let fabrics = || self.processes.iter().map(|it| &it.fabric);
         let states = Vec::from_iter(self.processes.iter().map(|it| it.node.describe()));
-        Outcome {
+        RunOutcome {
             violation: self.guarantee.violation.clone(),
             hash: fabrics().fold(0, |hash: u128, it| hash.rotate_left(7) ^ it.trace.hash()),
             marks: simulation::take_marks(),
@@ -361,7 +361,7 @@ impl<E: Simulated> Network<E> {
             self.guarantee.follow(node, self.now);
         }
         let (id, Some(ended)) = (node.id, node.ended()) else { return };
-        if !is_colluder && matches!(ended, Ended::Halted(_)) {
+        if !is_colluder && matches!(ended, ExitReason::Halted(_)) {
             fabric.schedule(RESTART, Event::Start { id });
         }
         self.line(format_args!("r{id} ended: {ended:?}"));

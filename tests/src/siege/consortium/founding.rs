@@ -2,13 +2,13 @@
 
 use super::member::{Member, Role};
 use super::world::{FOUNDERS, HARBOR, World, concurrently};
-use crate::siege::Order;
+use crate::siege::SiegePlan;
 use crate::wait;
 use rand::seq::SliceRandom as _;
 use std::time::Duration;
 
 /// Returns four organizations whose replicas and gateways run, and whose clients have their encryption keys.
-pub(super) fn found(order: &Order, slack: Duration) -> World {
+pub(super) fn found(order: &SiegePlan, slack: Duration) -> World {
     let mut world = World::new(order, slack);
     // Raft has no independent replicas.
     let (wary, confirmation) = if world.faults.replicas_may_lie() {

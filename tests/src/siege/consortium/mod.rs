@@ -30,7 +30,7 @@ mod timeline;
 mod verdict;
 mod world;
 
-use super::Order;
+use super::SiegePlan;
 use loads::{Loads, Workers};
 use std::time::{Duration, Instant};
 use steps::Schedule;
@@ -46,13 +46,13 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// # Panics
 /// If a request, a step or a check fails. The seed, the steps and the ends of the logs are then on standard error.
 #[must_use]
-pub fn consortium(order: &Order, slack: Duration) -> String {
+pub fn consortium(order: &SiegePlan, slack: Duration) -> String {
     let (world, loads) = run(order, slack);
     judge(&world, &loads)
 }
 
 /// Begins steps until the time is up, and leaves the cluster idle.
-fn run(order: &Order, slack: Duration) -> (World, Loads) {
+fn run(order: &SiegePlan, slack: Duration) -> (World, Loads) {
     let mut world = founding::found(order, slack);
     let (loads, mut workers) = (Loads::default(), Workers::default());
     loads.all().iter().for_each(|load| load.prepare(&mut world));

@@ -2,7 +2,7 @@
 
 use super::timeline::Timeline;
 use crate::shell::Shell;
-use crate::{Outcome, http, wait};
+use crate::{CommandOutcome, http, wait};
 use parking_lot::{Mutex, RwLock};
 use serde_json::Value;
 use std::net::SocketAddr;
@@ -32,19 +32,19 @@ impl Organization {
 
     /// Runs `conclave` as the owner, which must succeed.
     #[track_caller]
-    pub(super) fn owner(&self, arguments: &str) -> Outcome {
+    pub(super) fn owner(&self, arguments: &str) -> CommandOutcome {
         self.workstation.run(&format!("conclave --home owner {arguments}"))
     }
 
     /// Runs `conclave` as the first client, and records the wait.
-    pub(super) fn command(&self, arguments: &str) -> Outcome {
+    pub(super) fn command(&self, arguments: &str) -> CommandOutcome {
         let _running = self.commands.read();
         let what = arguments.split(' ').next().unwrap_or_default();
         self.timed(&format!("`conclave {what}`"), || self.conclave("client", arguments))
     }
 
     /// Runs a command whose time says nothing about the cluster, because it waits for others or reads a great deal.
-    pub(super) fn long_command(&self, home: &str, arguments: &str) -> Outcome {
+    pub(super) fn long_command(&self, home: &str, arguments: &str) -> CommandOutcome {
         let _running = self.commands.read();
         self.conclave(home, arguments)
     }
@@ -99,7 +99,7 @@ impl Organization {
         ));
     }
 
-    fn conclave(&self, home: &str, arguments: &str) -> Outcome {
+    fn conclave(&self, home: &str, arguments: &str) -> CommandOutcome {
         self.workstation
             .attempt(&format!("exec conclave --home {home} --timeout {DEADLINE:?} {arguments}"))
     }

@@ -4,7 +4,7 @@ use super::loads::{Load, Loads};
 use super::member::Role;
 use super::verdict::Verdict;
 use super::world::{CARRIER, HARBOR, INSURER, SEALED_MARKER, World};
-use super::{Order, checks, consortium, judge, run};
+use super::{SiegePlan, checks, consortium, judge, run};
 use crate::seed;
 use conclave_protocol::protocols::Protocol;
 use std::time::Duration;
@@ -16,8 +16,10 @@ const SLACK: Duration = Duration::from_secs(20);
 #[test]
 fn a_consortium_works_for_a_minute_and_each_check_notices_its_fault() {
     // The founding takes the rest of the minute.
-    let (mut world, loads) =
-        run(&Order { time: Duration::from_secs(45), seed: seed(), ..Order::default() }, SLACK);
+    let (mut world, loads) = run(
+        &SiegePlan { time: Duration::from_secs(45), seed: seed(), ..SiegePlan::default() },
+        SLACK,
+    );
     println!("{}\n{}", judge(&world, &loads), world.timeline);
     let pruning = world.members.iter().find(|it| it.role == Role::Pruning).expect("one prunes");
     assert!(pruning.node.status_number("first_block").expect("it runs") > 1);
@@ -43,7 +45,8 @@ fn a_consortium_keeps_working_with_raft() {
 /// The three protocols share ten minutes.
 fn keeps_working(protocol: Protocol, factor: u64) {
     let seed = seed().wrapping_mul(factor);
-    let order = Order { protocol, seed, time: Duration::from_secs(200), ..Order::default() };
+    let order =
+        SiegePlan { protocol, seed, time: Duration::from_secs(200), ..SiegePlan::default() };
     println!("{}", consortium(&order, SLACK));
 }
 

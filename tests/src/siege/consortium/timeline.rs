@@ -16,13 +16,13 @@ pub(super) type Span = Range<Duration>;
 pub(super) struct Timeline {
     start: Instant,
     slack: Duration,
-    steps: Mutex<Vec<Step>>,
+    steps: Mutex<Vec<TimelineStep>>,
     /// The times in which an organization could not be served because of its own processes.
     outages: Mutex<Vec<(String, Span)>>,
     waits: Mutex<Vec<Wait>>,
 }
 
-struct Step {
+struct TimelineStep {
     text: String,
     span: Span,
     explains: Duration,
@@ -46,7 +46,7 @@ impl Timeline {
 
     /// Takes a step, which may delay every request that it overlaps by `explains`.
     pub(super) fn step(&self, text: String, explains: Duration, take: impl FnOnce()) {
-        self.steps.lock().push(Step { text, span: self.now()..Duration::MAX, explains });
+        self.steps.lock().push(TimelineStep { text, span: self.now()..Duration::MAX, explains });
         take();
         self.steps.lock().last_mut().expect("just added").span.end = self.now();
     }
@@ -96,7 +96,7 @@ impl Timeline {
 
 impl fmt::Display for Timeline {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.steps.lock().iter().try_for_each(|Step { text, span, .. }| match span.end {
+        self.steps.lock().iter().try_for_each(|TimelineStep { text, span, .. }| match span.end {
             Duration::MAX => writeln!(out, "{:>9.1?}  {text}, unfinished", span.start),
             end => writeln!(out, "{:>9.1?}  {text}, in {:.1?}", span.start, end - span.start),
         })
@@ -125,7 +125,7 @@ mod tests {
             ("Carrier", 30, 43, false),
         ] {
             let timeline = Timeline::new(seconds(2));
-            let step = |at| Step {
+            let step = |at| TimelineStep {
                 text: String::new(),
                 span: seconds(at)..seconds(at + 2),
                 explains: seconds(3),

@@ -1,7 +1,7 @@
 //! The result of a final check, and the ways to fail one.
 
 use super::world::World;
-use crate::command::Outcome;
+use crate::command::CommandOutcome;
 use crate::shell::Shell;
 
 /// The result of a check: a summary for the report, or the fault.
@@ -13,13 +13,17 @@ pub(super) fn require(holds: bool, fault: impl FnOnce() -> String) -> Result<(),
 }
 
 /// Runs a script whose work grows with the length of the siege.
-pub(super) fn run_at_length(world: &World, shell: &Shell, script: &str) -> Result<Outcome, String> {
+pub(super) fn run_at_length(
+    world: &World,
+    shell: &Shell,
+    script: &str,
+) -> Result<CommandOutcome, String> {
     succeeded(shell.attempt_within(world.ledger_deadline(), script))
 }
 
 /// Fails a check with a command's output unless the command has succeeded.
-pub(super) fn succeeded(outcome: Outcome) -> Result<Outcome, String> {
-    let Outcome { code, stdout, stderr, .. } = &outcome;
+pub(super) fn succeeded(outcome: CommandOutcome) -> Result<CommandOutcome, String> {
+    let CommandOutcome { code, stdout, stderr, .. } = &outcome;
     require(*code == 0, || format!("exit code {code}: {} {}", stdout.trim(), stderr.trim()))?;
     Ok(outcome)
 }

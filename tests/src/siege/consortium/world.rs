@@ -6,7 +6,7 @@ use super::timeline::Timeline;
 use crate::hosts::Network;
 use crate::proxy::{Link, Proxies, behind};
 use crate::shell::Shell;
-use crate::siege::Order;
+use crate::siege::SiegePlan;
 use conclave_protocol::quorum::Faults;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
@@ -44,7 +44,7 @@ pub(super) struct World {
     pub(super) seals: BTreeMap<Seal, BTreeSet<usize>>,
     /// Whether the second version of the invoices is in force.
     pub(super) is_upgraded: bool,
-    pub(super) order: Order,
+    pub(super) order: SiegePlan,
     pub(super) faults: Faults,
     /// The source of all choices. How often it is drawn from must not depend on timing.
     pub(super) random: StdRng,
@@ -68,7 +68,7 @@ pub(super) struct Seal {
 impl World {
     /// Makes the network, and the directories that all machines share: `exchange` as in the tutorial, `receipts`, and
     /// `private`, which is the only place for sealed values in the clear.
-    pub(super) fn new(order: &Order, slack: Duration) -> Self {
+    pub(super) fn new(order: &SiegePlan, slack: Duration) -> Self {
         let (network, directory) =
             (Network::take(), TempDir::with_prefix("conclave-test-").expect("a directory"));
         for name in ["exchange", "receipts", "private"] {
@@ -153,7 +153,7 @@ impl World {
 
     /// The arguments that repeat this siege, and the roles that follow from them.
     pub(super) fn title(&self) -> String {
-        let Order { protocol, seed, time, .. } = &self.order;
+        let SiegePlan { protocol, seed, time, .. } = &self.order;
         let special = self.members.iter().filter(|it| it.role != Role::Plain);
         let roles =
             Vec::from_iter(special.map(|it| format!("{}: {:?}", it.organization.name, it.role)));

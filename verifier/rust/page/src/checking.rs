@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use crate::document;
 use crate::records::{self, Records};
-use crate::report::{Report, Section, Span, State, spans, visible};
+use crate::report::{PageReport, ReportState, Section, Span, spans, visible};
 use crate::signers;
 
 /// The contents of the chosen files.
@@ -49,61 +49,64 @@ pub(crate) struct Form {
 
 /// A reason why nothing is proven, and what to do about it.
 #[derive(Clone, Copy)]
-struct Cause(&'static str, &'static str);
+struct NotProvenCause(&'static str, &'static str);
 
 const ASK_AGAIN: &str = "Ask the sender for the original file, as an attachment. This result does not show that the request never happened.";
-const TOO_LARGE: Cause = Cause(
+const TOO_LARGE: NotProvenCause = NotProvenCause(
     "the file has more than 64 MiB, which no receipt has",
     "Choose the receipt, a small file whose name usually ends in .json.",
 );
-const NO_RECEIPT: Cause = Cause("the file is not a receipt, or is damaged or cut off", ASK_AGAIN);
-const ALTERED: Cause = Cause("the receipt was damaged or altered", ASK_AGAIN);
-const OTHER_LEDGER: Cause = Cause(
+const NO_RECEIPT: NotProvenCause =
+    NotProvenCause("the file is not a receipt, or is damaged or cut off", ASK_AGAIN);
+const ALTERED: NotProvenCause = NotProvenCause("the receipt was damaged or altered", ASK_AGAIN);
+const OTHER_LEDGER: NotProvenCause = NotProvenCause(
     "the receipt and the genesis file are of different ledgers",
     "Ask a member for the genesis file of the receipt’s ledger.",
 );
-const NO_GENESIS: Cause = Cause(
+const NO_GENESIS: NotProvenCause = NotProvenCause(
     "the genesis file cannot be used",
     "Check that each file is in its place. Any member can give you genesis.toml.",
 );
-const FINGERPRINT: Cause = Cause(
+const FINGERPRINT: NotProvenCause = NotProvenCause(
     "the genesis file has another fingerprint than the one you typed",
     "Check what you typed. If it is right, get the genesis file from the member who told you the fingerprint.",
 );
-const NO_PIN: Cause =
-    Cause("the receipt that you trust does not verify", "Remove it, or choose another one.");
-const CONTRADICTS: Cause = Cause(
+const NO_PIN: NotProvenCause = NotProvenCause(
+    "the receipt that you trust does not verify",
+    "Remove it, or choose another one.",
+);
+const CONTRADICTS: NotProvenCause = NotProvenCause(
     "the receipt contradicts the one that you trust",
     "Keep both files and tell the members, since one of the two is forged.",
 );
-const DEMAND: Cause = Cause(
+const DEMAND: NotProvenCause = NotProvenCause(
     "the receipt does not meet your demands",
     "Check your demands, or ask the sender for a newer receipt or one with more signers.",
 );
-const NO_TOKEN: Cause = Cause(
+const NO_TOKEN: NotProvenCause = NotProvenCause(
     "the file is not a token of this lock, or is a stale one",
     "Ask the holder of the lock for its token file.",
 );
 
 /// A cause with the verifier's exact message.
-struct Failure(Cause, String);
+struct Failure(NotProvenCause, String);
 
-impl Cause {
+impl NotProvenCause {
     fn with(self, message: impl ToString) -> Failure {
         Failure(self, message.to_string())
     }
 }
 
-pub(crate) fn check(files: &Files, form: &Form) -> Report {
+pub(crate) fn check(files: &Files, form: &Form) -> PageReport {
     if form.genesis.is_empty() {
-        return Report::default();
+        return PageReport::default();
     }
     let genesis = match read_genesis(&files.genesis, &form.genesis) {
         Ok(genesis) => genesis,
         Err(why) => return NO_GENESIS.with(why).into(),
     };
-    let report = prove(files, form, &genesis).unwrap_or_else(Report::from);
-    Report { fingerprint: Some(fingerprint(&genesis.cluster())), ..report }
+    let report = prove(files, form, &genesis).unwrap_or_else(PageReport::from);
+    PageReport { fingerprint: Some(fingerprint(&genesis.cluster())), ..report }
 }
 
 fn read_genesis(bytes: &[u8], name: &str) -> Result<Genesis, String> {
@@ -115,10 +118,10 @@ fn read_genesis(bytes: &[u8], name: &str) -> Result<Genesis, String> {
     require_proofs(&genesis, "receipts").map(|()| genesis)
 }
 
-fn prove(files: &Files, form: &Form, genesis: &Genesis) -> Result<Report, Failure> {
+fn prove(files: &Files, form: &Form, genesis: &Genesis) -> Result<PageReport, Failure> {
     let is_compared = compare(&form.fingerprint, genesis)?;
     if form.receipt.is_empty() {
-        return Ok(Report::default());
+        return Ok(PageReport::default());
     }
     if files.receipt.len() > RECEIPT_BYTES_MAX {
         return Err(TOO_LARGE.with(""));
@@ -145,8 +148,8 @@ fn prove(files: &Files, form: &Form, genesis: &Genesis) -> Result<Report, Failur
         end.extend(spans![", ", Span::Alarm("but it proves nothing about your document")]);
     }
     end.push(".".into());
-    Ok(Report {
-        state: if verdict.is_in_vain() { State::Refusal } else { State::Proven },
+    Ok(PageReport {
+        state: if verdict.is_in_vain() { ReportState::Refusal } else { ReportState::Proven },
         headline: [
             spans![condition],
             spans!["it is proven that ", subject, Span::Strong(outcome), ","],
@@ -243,8 +246,8 @@ impl From<DemandError> for Failure {
     }
 }
 
-impl From<Failure> for Report {
-    fn from(Failure(Cause(reason, advice), message): Failure) -> Self {
+impl From<Failure> for PageReport {
+    fn from(Failure(NotProvenCause(reason, advice), message): Failure) -> Self {
         let mut sections = vec![Section { title: "What to do", lines: vec![spans![advice]] }];
         if !message.is_empty() {
             sections.push(Section {
@@ -257,6 +260,6 @@ impl From<Failure> for Report {
             spans![Span::Alarm("Nothing is proven"), ","],
             spans!["because ", reason, "."],
         ];
-        Self { state: State::NotProven, headline, sections, ..Self::default() }
+        Self { state: ReportState::NotProven, headline, sections, ..Self::default() }
     }
 }

@@ -1,6 +1,6 @@
 //! The WebAssembly module of `verify.html`. It decides and words everything, and the page's script only draws the result.
 //!
-//! Start with three types. A check takes the user's `Files` and the `Form` that they filled in, and returns a `Report`.
+//! Start with three types. A check takes the user's `Files` and the `Form` that they filled in, and returns a `PageReport`.
 //!
 //! For each check the script makes a new instance. It passes each file in parts, by [`buffer`] and [`append`], and then calls
 //! [`check`]. So a panic, which ends an instance, leaves nothing behind.
@@ -47,7 +47,7 @@ pub extern "C" fn append(file: usize) -> bool {
     })
 }
 
-/// Replaces the JSON of a `Form` in the buffer by that of a `Report`, and returns its length.
+/// Replaces the JSON of a `Form` in the buffer by that of a `PageReport`, and returns its length.
 #[expect(unsafe_code, reason = "an export")]
 #[unsafe(no_mangle)]
 pub extern "C" fn check() -> usize {

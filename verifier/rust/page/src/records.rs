@@ -2,7 +2,7 @@
 
 use conclave_config::date;
 use conclave_crypto::envelope::Envelope;
-use conclave_protocol::applications::{Answer, Kind, Request};
+use conclave_protocol::applications::{Answer, Request, RequestKind};
 use conclave_protocol::json_fields::{self, Lists};
 use conclave_protocol::key_changes::{KeyChange, changes};
 use conclave_protocol::lock::VerifiedToken;
@@ -25,7 +25,7 @@ pub(crate) struct Records {
 }
 
 /// A description that is being written.
-struct Draft {
+struct RecordDraft {
     records: Records,
     verdict: Verdict,
 }
@@ -35,7 +35,7 @@ pub(crate) fn of(
     verdict: Verdict,
     token: Option<(Vec<u8>, VerifiedToken)>,
 ) -> Records {
-    let mut draft = Draft { records: Records::default(), verdict };
+    let mut draft = RecordDraft { records: Records::default(), verdict };
     let place = Place::of(&verified.facts);
     let time = date(place.timestamp).replace('T', " at ").replace('Z', " UTC");
     draft.add("When", [spans![format!("{time} by the ledger’s clock, in block {}", place.height)]]);
@@ -81,7 +81,7 @@ pub(crate) fn limits(verdict: Verdict) -> Vec<&'static str> {
     vec!["That a quoted text or a document is true.", first, second]
 }
 
-impl Draft {
+impl RecordDraft {
     fn request(&mut self, facts: &RequestFacts, receipt: &Receipt, account: &Account) {
         match account.effect() {
             Effect::Refused(why) => self.add("Refused because", [spans![quoted(why)]]),
@@ -128,7 +128,7 @@ impl Draft {
             facts.application.as_ref().map_or(", whose version is not proven".to_owned(), |it| {
                 format!(", version {}", it.version)
             });
-        let kind = if call.kind == Kind::Call { "A call" } else { "A query" };
+        let kind = if call.kind == RequestKind::Call { "A call" } else { "A query" };
         self.add(
             "Request",
             [

@@ -9,8 +9,8 @@ const CHARACTERS_MAX: usize = 300;
 
 /// The result of a check.
 #[derive(Default, Serialize)]
-pub(crate) struct Report {
-    pub(crate) state: State,
+pub(crate) struct PageReport {
+    pub(crate) state: ReportState,
     /// One sentence: its condition, its fact, and the signers or the reason.
     pub(crate) headline: [Line; 3],
     pub(crate) fingerprint: Option<String>,
@@ -26,7 +26,7 @@ pub(crate) struct Report {
 
 #[derive(Clone, Copy, Default, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum State {
+pub(crate) enum ReportState {
     /// A file is still missing.
     #[default]
     Empty,

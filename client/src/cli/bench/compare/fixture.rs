@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::result::{Comparison, Decision, LoadShape, Outage, Side, Step, Turn};
+use super::result::{Comparison, Decision, LoadShape, LoadStep, Outage, Side, SideRound};
 use crate::cli::bench::runner::counters::PerOperation;
 use crate::cli::bench::runner::machine::Machine;
 
@@ -40,13 +40,13 @@ pub(super) fn comparison() -> Comparison {
     }
 }
 
-fn turn(round: u32, side: usize) -> Turn {
+fn turn(round: u32, side: usize) -> SideRound {
     let faster = [1.0, 2.0, 0.5][side];
     let proposals: [&[f64]; 3] = [&[8.0, 0.0, 0.0, 0.0], &[0.0, 8.0, 0.0], &[2.0; 4]];
     let steps = [1, 16, 64].map(|clients| {
         let ms = f64::from(clients) / faster;
         let purposes = [("signing".to_owned(), 60.0 / faster), ("storage".to_owned(), 40.0)];
-        Step {
+        LoadStep {
             clients,
             operations: 1000,
             errors: 0,
@@ -67,5 +67,5 @@ fn turn(round: u32, side: usize) -> Turn {
     });
     let writes = vec![50, 50, 0, 0, 40, 50];
     let outage = Outage { pause_ms: 100.0, failed: 0, interval_ms: 50.0, first_ms: -100.0, writes };
-    Turn { round, side, steps: steps.to_vec(), outage, degraded: None }
+    SideRound { round, side, steps: steps.to_vec(), outage, degraded: None }
 }

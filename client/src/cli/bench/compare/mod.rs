@@ -29,7 +29,7 @@ use crate::cli::cluster::node::node_binary;
 use crate::cli::common::Common;
 use crate::cli::output::{Failure, Format, print, print_json};
 use plan::{Protocols, replicas};
-use result::{Comparison, Decision, LoadShape, Side, Turn};
+use result::{Comparison, Decision, LoadShape, Side, SideRound};
 
 /// The names of the files in the directory of `--out`: the raw figures, the page, and its first plot.
 const FIGURES: &str = "comparison.json";
@@ -94,7 +94,7 @@ async fn turns(
     binary: &Path,
     runner: &Runner,
     missing: &mut Vec<String>,
-) -> Result<Vec<Turn>, Failure> {
+) -> Result<Vec<SideRound>, Failure> {
     let steps = plan::steps(bench.clients, bench.out.is_some()).into_iter();
     let cases: Vec<(u32, usize)> =
         steps.flat_map(|clients| (0..protocols.len()).map(move |side| (clients, side))).collect();
@@ -102,7 +102,8 @@ async fn turns(
     let mut turns = BTreeMap::new();
     for (round, &(clients, side)) in alternate(&cases, bench.rounds) {
         let protocol = protocols[side];
-        let turn = turns.entry((round, side)).or_insert(Turn { round, side, ..Turn::default() });
+        let turn =
+            turns.entry((round, side)).or_insert(SideRound { round, side, ..SideRound::default() });
         progress.set_message(format!("{protocol}: {clients} clients"));
         let (directory, replicas) = (runner.directory()?, replicas(protocol, bench.faults));
         let mut testnet = Testnet::start(binary, directory, protocol, replicas).await?;

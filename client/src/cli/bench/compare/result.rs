@@ -22,7 +22,7 @@ pub(super) struct Comparison {
     pub(super) load: LoadShape,
     pub(super) sides: Vec<Side>,
     /// By round, and then by side.
-    pub(super) turns: Vec<Turn>,
+    pub(super) turns: Vec<SideRound>,
     /// Empty without `--out`.
     pub(super) decisions: Vec<Decision>,
 }
@@ -50,21 +50,21 @@ pub(super) struct Side {
 
 /// The measurements of one side in one round.
 #[derive(Clone, Debug, Default, Serialize)]
-pub(super) struct Turn {
+pub(super) struct SideRound {
     /// The round, counted from 1.
     pub(super) round: u32,
     /// Index into [`Comparison::sides`].
     pub(super) side: usize,
     /// The measurements by number of clients, ascending, each on a new cluster.
-    pub(super) steps: Vec<Step>,
+    pub(super) steps: Vec<LoadStep>,
     pub(super) outage: Outage,
     /// The load again, after the outage and with the killed replica still dead; `None` if no write got a reply.
-    pub(super) degraded: Option<Step>,
+    pub(super) degraded: Option<LoadStep>,
 }
 
 /// The measurement with one number of clients.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct Step {
+pub(super) struct LoadStep {
     pub(super) clients: u32,
     pub(super) operations: u64,
     pub(super) errors: u64,
@@ -111,14 +111,14 @@ pub(super) struct Outage {
 
 impl Comparison {
     /// The turns of one side, by round.
-    pub(super) fn turns_of(&self, side: usize) -> impl Iterator<Item = &Turn> + Clone {
+    pub(super) fn turns_of(&self, side: usize) -> impl Iterator<Item = &SideRound> + Clone {
         self.turns.iter().filter(move |turn| turn.side == side)
     }
 }
 
-impl Turn {
+impl SideRound {
     /// The measurement with this number of clients.
-    pub(super) fn step(&self, clients: u32) -> Option<&Step> {
+    pub(super) fn step(&self, clients: u32) -> Option<&LoadStep> {
         self.steps.iter().find(|step| step.clients == clients)
     }
 }

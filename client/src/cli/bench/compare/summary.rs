@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::plan::SIZES;
-use super::result::{Comparison, Decision, Step, Turn};
+use super::result::{Comparison, Decision, LoadStep, SideRound};
 use crate::cli::bench::runner::counters::PerOperation;
 use crate::cli::bench::runner::statistics::{Spread, median_of, number};
 use crate::cli::output::Table;
@@ -41,11 +41,11 @@ impl Row {
 /// All figures, the most important first.
 pub(super) fn rows(comparison: &Comparison) -> Vec<Row> {
     let clients = comparison.load.clients;
-    let of_turns = |figure: &str, value: &dyn Fn(&Turn) -> Option<f64>| {
+    let of_turns = |figure: &str, value: &dyn Fn(&SideRound) -> Option<f64>| {
         let values = |side| comparison.turns_of(side).map(value).collect();
         Row::new(figure, &(0..comparison.sides.len()).map(values).collect::<Vec<_>>())
     };
-    let of_step = |figure: &str, value: fn(&Step) -> f64| {
+    let of_step = |figure: &str, value: fn(&LoadStep) -> f64| {
         of_turns(figure, &|turn| turn.step(clients).map(value))
     };
     let per_operation = |figure: &str, value: fn(&PerOperation) -> Option<f64>| {
@@ -78,7 +78,7 @@ pub(super) fn rows(comparison: &Comparison) -> Vec<Row> {
 
 /// Each organization's share of the proposals, from the largest to the smallest. Which one leads may differ by round.
 fn shares(comparison: &Comparison) -> impl Iterator<Item = Row> {
-    let share = |turn: &Turn, rank: usize| {
+    let share = |turn: &SideRound, rank: usize| {
         let mut proposals = turn.step(comparison.load.clients)?.proposals.clone();
         proposals.sort_by(f64::total_cmp);
         let (own, all) = (proposals.iter().nth_back(rank)?, proposals.iter().sum::<f64>());

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::result::{Outage, Step};
+use super::result::{LoadStep, Outage};
 use crate::cli::bench::Bench;
 use crate::cli::bench::runner::loops::Loops;
 use crate::cli::bench::runner::testnet::{Measurement, Testnet};
@@ -22,7 +22,11 @@ const PERCENTILES: [f64; 12] =
     [0.0, 10.0, 25.0, 50.0, 75.0, 90.0, 95.0, 98.0, 99.0, 99.5, 99.8, 99.9];
 
 /// Measures a testnet with this number of clients.
-pub(super) async fn step(bench: &Bench, testnet: &Testnet, clients: u32) -> Result<Step, Failure> {
+pub(super) async fn step(
+    bench: &Bench,
+    testnet: &Testnet,
+    clients: u32,
+) -> Result<LoadStep, Failure> {
     let loops = Loops {
         clients,
         identities: 1,
@@ -36,7 +40,7 @@ pub(super) async fn step(bench: &Bench, testnet: &Testnet, clients: u32) -> Resu
     };
     let Measurement { recorder, per_operation, proposals, .. } = testnet.measure(&loops).await?;
     let latencies = recorder.latencies();
-    Ok(Step {
+    Ok(LoadStep {
         clients,
         operations: recorder.operations(),
         errors: recorder.errors(),

@@ -9,7 +9,7 @@ import { capital, counted, cut, number, spelled } from "./words.js";
 /** If a value has more characters than this, each value gets the whole width of the table. */
 const NARROW_MAX = 22;
 
-/** The element for each `Part` of difference.rs. */
+/** The element for each `DifferenceKind` of difference.rs. */
 const PARTS = { same: "span", new: "ins", removed: "del" };
 
 /** The headline and the text below it. */

@@ -57,7 +57,7 @@ pub(super) struct Holding {
 }
 
 /// One run of the command.
-struct Run<'a> {
+struct CommandRun<'a> {
     holding: &'a Holding,
     common: &'a Common,
     name: &'a [u8],
@@ -76,7 +76,13 @@ impl Holding {
     ) -> Result<ExitCode, Failure> {
         Job::check(&self.command)?;
         let code = runtime()?.block_on(async {
-            let run = Run { holding: self, common, name, proposal, interrupts: Interrupts::new()? };
+            let run = CommandRun {
+                holding: self,
+                common,
+                name,
+                proposal,
+                interrupts: Interrupts::new()?,
+            };
             let client = if self.command.is_empty() {
                 common.connect()?.with_session_handover()
             } else {
@@ -105,7 +111,7 @@ impl Holding {
     }
 }
 
-impl Run<'_> {
+impl CommandRun<'_> {
     /// Returns the exit code of the command.
     async fn hold(mut self, client: &Client) -> Result<i32, Failure> {
         let lock = self.acquire(client).await?;

@@ -10,13 +10,13 @@ use conclave_client_lib::text::shown;
 use conclave_client_lib::{ApplicationError, Client, ClientError, GovernError, Replied};
 use conclave_etcd::{OwnResponse, Route, WriteOutcome, position_text};
 use conclave_http::offload;
-use conclave_protocol::applications::{Failure, Kind};
+use conclave_protocol::applications::{Failure, RequestKind};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use super::parameters::Parameters;
-use super::problem::{Cause, Problem};
+use super::problem::{Problem, ProblemKind};
 use super::{Api, json_in};
 use crate::cli::application::NO_RECORD;
 use crate::cli::deployments::deployment_json;
@@ -25,10 +25,10 @@ use crate::cli::dry_run::{is_withheld, refusal_fields, to_json};
 /// A call or a query, without its input.
 struct Invocation {
     client: Client,
-    kind: Kind,
+    kind: RequestKind,
     application: String,
     key: Option<String>,
-    receipt: Wanted,
+    receipt: ReceiptParameter,
     is_dry_run: bool,
     /// Whether it only asks for the result of an earlier call with its key.
     is_lookup: bool,
@@ -36,7 +36,7 @@ struct Invocation {
 
 /// The parameter `receipt`.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Wanted {
+enum ReceiptParameter {
     #[default]
     None,
     /// One that needs no new checkpoint.
@@ -74,42 +74,41 @@ impl Api {
                 Ok(serde_json::Value::from_iter(all.0.iter().map(deployment_json)).to_string())
             }
             Err(GovernError::Client(error)) => Err(error.into()),
-            Err(error) => Err(Cause::Unsupported.because(error)),
+            Err(error) => Err(ProblemKind::Unsupported.because(error)),
         }
     }
 
     pub(super) fn invocation(
         &self,
-        kind: Kind,
+        kind: RequestKind,
         name: &str,
         query: &mut Parameters<'_>,
         head: &Parts,
     ) -> Result<Route<'_>, Problem> {
-        let is_call = kind == Kind::Call;
+        let is_call = kind == RequestKind::Call;
         if is_call && !self.allows_calls {
-            return Err(
-                Cause::Forbidden.because("calls are off; start the gateway with --allow-calls")
-            );
+            return Err(ProblemKind::Forbidden
+                .because("calls are off; start the gateway with --allow-calls"));
         }
         if !is_valid_name(name) {
             return Err(unknown(name));
         }
         let (receipt, is_dry_run) = (self.wanted(query)?, query.flag("dry_run")?);
-        if receipt != Wanted::None && is_dry_run {
-            return Err(Cause::Malformed.because("a dry run has no receipt"));
+        if receipt != ReceiptParameter::None && is_dry_run {
+            return Err(ProblemKind::Malformed.because("a dry run has no receipt"));
         }
         // Ignoring it would let a retry pay again.
         let is_misnamed = |name: &&str| name.contains("idempoten") && *name != "idempotency-key";
         if let Some(name) = head.headers.keys().map(|it| it.as_str()).find(is_misnamed)
             && !head.headers.contains_key("idempotency-key")
         {
-            return Err(Cause::Malformed
+            return Err(ProblemKind::Malformed
                 .because(format!("the header {name} is unknown; it is called Idempotency-Key")));
         }
         let mut keys = head.headers.get_all("idempotency-key").iter();
         let key = keys.next().map(|key| String::from_utf8_lossy(key.as_bytes()).into_owned());
         if keys.next().is_some() {
-            return Err(Cause::Malformed.because("the header Idempotency-Key is repeated"));
+            return Err(ProblemKind::Malformed.because("the header Idempotency-Key is repeated"));
         }
         let client = self.with_secrets_of(query)?;
         let invocation = Invocation {
@@ -142,7 +141,7 @@ impl Api {
     ) -> Result<Route<'_>, Problem> {
         let invocation = Invocation {
             client: self.client.clone(),
-            kind: Kind::Call,
+            kind: RequestKind::Call,
             application: name.to_owned(),
             key: Some(query.text("idempotency_key")?.trim_ascii().to_owned()),
             receipt: self.wanted(query)?,
@@ -160,14 +159,14 @@ impl Api {
         })
     }
 
-    fn wanted(&self, query: &mut Parameters<'_>) -> Result<Wanted, Problem> {
+    fn wanted(&self, query: &mut Parameters<'_>) -> Result<ReceiptParameter, Problem> {
         let receipt = query.parsed("receipt", "quick, true or false", |text| match text {
-            "quick" => Some(Wanted::Quick),
-            "true" => Some(Wanted::Whole),
-            _ => (text == "false").then_some(Wanted::None),
+            "quick" => Some(ReceiptParameter::Quick),
+            "true" => Some(ReceiptParameter::Whole),
+            _ => (text == "false").then_some(ReceiptParameter::None),
         });
         let receipt = receipt?.unwrap_or_default();
-        if receipt != Wanted::None {
+        if receipt != ReceiptParameter::None {
             self.require_proofs("receipts")?;
         }
         Ok(receipt)
@@ -177,15 +176,15 @@ impl Api {
         let Invocation { client, kind, application, key, receipt, is_dry_run, is_lookup } =
             invocation;
         let json = &if *is_lookup { String::new() } else { json_in(&body)? };
-        let wants_receipt = *receipt != Wanted::None;
+        let wants_receipt = *receipt != ReceiptParameter::None;
         if *is_dry_run {
-            if let (Kind::Call, Some(key)) = (kind, key) {
+            if let (RequestKind::Call, Some(key)) = (kind, key) {
                 check_idempotency_key(key)?;
             }
             return Self::dry_run(client, *kind, application, json).await;
         }
         let result = match (kind, key) {
-            (Kind::Call, Some(key)) if *is_lookup => {
+            (RequestKind::Call, Some(key)) if *is_lookup => {
                 check_idempotency_key(key)?;
                 let found = Box::pin(client.look_up_call(application, key)).await;
                 // The request is well formed, so this cluster cannot look it up.
@@ -193,14 +192,14 @@ impl Api {
                     why @ (ClientError::Invalid(_) | ClientError::WentBack(_)),
                 )) = found
                 {
-                    return Err(Cause::Unsupported.because(why));
+                    return Err(ProblemKind::Unsupported.because(why));
                 }
-                found.transpose().ok_or_else(|| Cause::OutcomeUnknown.because(NO_RECORD))?
+                found.transpose().ok_or_else(|| ProblemKind::OutcomeUnknown.because(NO_RECORD))?
             }
-            (Kind::Call, Some(key)) => client.call_json_once(application, key, json).await,
-            (Kind::Call, None) => client.call_json(application, json).await,
+            (RequestKind::Call, Some(key)) => client.call_json_once(application, key, json).await,
+            (RequestKind::Call, None) => client.call_json(application, json).await,
             // Only a query that is ordered has a receipt.
-            (Kind::Query, _) => {
+            (RequestKind::Query, _) => {
                 client.clone().with_quorum_reads(!wants_receipt).query_json(application, json).await
             }
         };
@@ -239,15 +238,15 @@ impl Api {
                     refused.position(),
                 )
             }
-            Err(ApplicationError::Client(error)) if *kind == Kind::Call => {
+            Err(ApplicationError::Client(error)) if *kind == RequestKind::Call => {
                 return Err(Problem::of_write(error));
             }
             Err(ApplicationError::Client(error)) => return Err(error.into()),
-            Err(error) => return Err(Cause::Unsupported.because(error)),
+            Err(error) => return Err(ProblemKind::Unsupported.because(error)),
         };
         // The call is final, so a missing receipt must not look like its failure.
         if let Some(position) = position.filter(|_| wants_receipt) {
-            let fetched = if *receipt == Wanted::Quick {
+            let fetched = if *receipt == ReceiptParameter::Quick {
                 Box::pin(self.quick_receipt(position)).await
             } else {
                 Box::pin(self.receipt(position)).await
@@ -271,7 +270,7 @@ impl Api {
     /// Responds with the status that the call would get.
     async fn dry_run(
         client: &Client,
-        kind: Kind,
+        kind: RequestKind,
         application: &str,
         json: &str,
     ) -> Result<OwnResponse, Problem> {
@@ -279,7 +278,7 @@ impl Api {
         let (status, word) = match &tried.reply {
             Ok(_) => (StatusCode::OK, None),
             Err(failure) if failure.is_of_application() => {
-                let (status, word) = Cause::Refused.parts();
+                let (status, word) = ProblemKind::Refused.parts();
                 (status, Some(("error".to_owned(), word.into())))
             }
             Err(failure) => {
@@ -315,27 +314,27 @@ fn problem(failure: &Failure, application: &str, withheld: Option<&str>) -> Prob
         | Failure::Panicked
         | Failure::OutOfFuel
         | Failure::BadModule
-        | Failure::PrefixHasKeys => Cause::Refused,
-        Failure::Busy => Cause::Busy,
+        | Failure::PrefixHasKeys => ProblemKind::Refused,
+        Failure::Busy => ProblemKind::Busy,
         Failure::Unknown => {
             let mut problem = unknown(application);
             problem.message.extend(withheld.map(|_| ", and nothing was sent"));
             return problem;
         }
-        Failure::Suspended => Cause::Suspended,
-        Failure::Reader => Cause::Forbidden,
+        Failure::Suspended => ProblemKind::Suspended,
+        Failure::Reader => ProblemKind::Forbidden,
         Failure::Repeated(_) => {
-            return Cause::ResultUnavailable.because(format!(
+            return ProblemKind::ResultUnavailable.because(format!(
                 "{failure}, which cannot be fetched; it may have been refused there"
             ));
         }
-        Failure::KeyReused(_) => Cause::KeyReused,
+        Failure::KeyReused(_) => ProblemKind::KeyReused,
     };
     cause.because(withheld.map_or_else(|| reason(failure), str::to_owned))
 }
 
 fn unknown(name: &str) -> Problem {
     let name = shown(name, 80);
-    Cause::UnknownApplication
+    ProblemKind::UnknownApplication
         .because(format!("no application {name} is deployed; /conclave/v1/applications lists them"))
 }

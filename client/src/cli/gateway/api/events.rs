@@ -16,7 +16,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 
 use super::parameters::Parameters;
-use super::problem::{Cause, Problem};
+use super::problem::{Problem, ProblemKind};
 use super::{Api, STREAMS_MAX};
 use crate::cli::events::{open, start};
 
@@ -33,20 +33,22 @@ impl Api {
         // A client that reconnects by itself sends its first address again, with this header.
         let resumed = head.headers.get("last-event-id").filter(|it| !it.is_empty());
         let resumed = resumed.map(|it| String::from_utf8_lossy(it.as_bytes()).parse::<EventId>());
-        let mut after = resumed.transpose().map_err(|why| Cause::Malformed.because(why))?.or(after);
+        let mut after =
+            resumed.transpose().map_err(|why| ProblemKind::Malformed.because(why))?.or(after);
         let (reconnects, has_id) = (follows && asks_for_events(head), after.is_some());
         let opened = async {
             // A client that is turned away needs its id all the same.
             after = start(&self.watching, name, after, last).await?;
             let permit = Arc::clone(&self.streams).try_acquire_owned().map_err(|_| {
-                Cause::Busy
+                ProblemKind::Busy
                     .because(format!("the gateway serves {STREAMS_MAX} streams of events already"))
             })?;
             Ok::<_, Problem>(parts(open(&self.watching, name, after, last).await?, follows, permit))
         };
         let parts = match opened.await {
             Err(problem)
-                if reconnects && matches!(problem.cause, Cause::Busy | Cause::Unavailable) =>
+                if reconnects
+                    && matches!(problem.cause, ProblemKind::Busy | ProblemKind::Unavailable) =>
             {
                 stream::iter([error_part(problem)]).boxed()
             }
@@ -104,13 +106,13 @@ impl From<EventError> for Problem {
     fn from(error: EventError) -> Self {
         #[expect(clippy::wildcard_enum_match_arm, reason = "all else may pass")]
         match error {
-            EventError::NoEvents(_) => Cause::NotFound.because(error),
+            EventError::NoEvents(_) => ProblemKind::NotFound.because(error),
             EventError::Gap(Gap::Forgotten(_) | Gap::Recovered) => {
-                Cause::EventForgotten.because(error)
+                ProblemKind::EventForgotten.because(error)
             }
-            EventError::Gap(_) => Cause::UnknownEvent.because(error),
+            EventError::Gap(_) => ProblemKind::UnknownEvent.because(error),
             EventError::Read(CallFailure::Client(error)) => error.into(),
-            _ => Cause::Unavailable.because(error),
+            _ => ProblemKind::Unavailable.because(error),
         }
     }
 }

@@ -10,7 +10,7 @@ use serde::de::IgnoredAny;
 use std::sync::Arc;
 
 use super::Api;
-use super::problem::{Cause, Problem};
+use super::problem::{Problem, ProblemKind};
 use crate::cli::common::require_proofs;
 use crate::cli::proofs::history::history_json;
 use crate::cli::proofs::{block, facts};
@@ -38,7 +38,7 @@ impl Api {
         let history = browser.history_within(&key, options, HISTORY_BYTES_MAX).await?;
         if after.is_some() && !deleted && history.current.is_empty() && history.gap.is_none() {
             let why = "the key was deleted after the page before; go on with deleted=true";
-            return Err(Cause::NotFound.because(why));
+            return Err(ProblemKind::NotFound.because(why));
         }
         let mut json = history_json(&key, &history, &browser);
         let next = history.next.filter(|_| deleted || history.earlier.is_none());
@@ -64,7 +64,7 @@ impl Api {
             (json.fields["count"], json.fields["next"]) = (block.count.into(), next.into());
             json.text()
         });
-        shown.await.map_err(|error| Cause::Unavailable.because(error))
+        shown.await.map_err(|error| ProblemKind::Unavailable.because(error))
     }
 
     /// The receipt of a call that was just answered, without the wait for a checkpoint.
@@ -81,7 +81,7 @@ impl Api {
         let RequestPosition { height, index } = position;
         let count = browser.block(height, 0, 0).await?.count;
         if index >= count {
-            return Err(Cause::NotFound
+            return Err(ProblemKind::NotFound
                 .because(format!("block {height} has no request {index}; it has {count} in all")));
         }
         Ok(browser.fetch_receipt(position).await?.receipt.to_portable_json())
@@ -116,19 +116,19 @@ impl Api {
         // A large file takes a while, and this thread serves all connections.
         let verified = tokio::task::spawn_blocking(move || {
             let _turn = turn;
-            let text =
-                decode(&file).map_err(|_| Cause::Malformed.because("the body is not text"))?;
+            let text = decode(&file)
+                .map_err(|_| ProblemKind::Malformed.because("the body is not text"))?;
             serde_json::from_str::<IgnoredAny>(&text).map_err(|error| {
-                Cause::Malformed.because(format!("the body is not JSON: {error}"))
+                ProblemKind::Malformed.because(format!("the body is not JSON: {error}"))
             })?;
             let verified = Verified::of(&text, client.genesis(), &[], &demand);
-            Ok(take(verified.map_err(|error| Cause::NotProven.because(error))?))
+            Ok(take(verified.map_err(|error| ProblemKind::NotProven.because(error))?))
         });
-        verified.await.map_err(|error| Cause::Unavailable.because(error))?
+        verified.await.map_err(|error| ProblemKind::Unavailable.because(error))?
     }
 
     pub(super) fn require_proofs(&self, what: &str) -> Result<(), Problem> {
         require_proofs(self.client.genesis(), what)
-            .map_err(|it| Cause::Unsupported.because(it.message))
+            .map_err(|it| ProblemKind::Unsupported.because(it.message))
     }
 }

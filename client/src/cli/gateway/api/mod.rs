@@ -16,7 +16,7 @@ use bytes::Bytes;
 use conclave_client_lib::Client;
 use conclave_client_lib::browse::HistoryCursor;
 use conclave_etcd::{EventStream, OwnResponse, OwnRoutes, Route};
-use conclave_protocol::applications::Kind;
+use conclave_protocol::applications::RequestKind;
 use conclave_protocol::receipt::RECEIPT_BYTES_MAX;
 use conclave_protocol::types::{RequestPosition, Sequence};
 use conclave_verdict::demand;
@@ -27,7 +27,7 @@ use tokio::sync::Semaphore;
 
 use super::backend::Backend;
 use parameters::{Parameters, number};
-use problem::{Cause, Problem};
+use problem::{Problem, ProblemKind};
 
 const OPENAPI: &str = include_str!("openapi.json");
 
@@ -75,8 +75,11 @@ impl OwnRoutes for Api {
         } else {
             "GET"
         };
-        if head.method != method && !found.as_ref().is_err_and(|it| it.cause == Cause::NotFound) {
-            let problem = Cause::WrongMethod.because(format!("this route takes only {method}"));
+        if head.method != method
+            && !found.as_ref().is_err_and(|it| it.cause == ProblemKind::NotFound)
+        {
+            let problem =
+                ProblemKind::WrongMethod.because(format!("this route takes only {method}"));
             return Err(OwnResponse { allow: Some(method), ..problem.into() });
         }
         Ok(found?)
@@ -118,14 +121,14 @@ impl Api {
             ["openapi.json"] => reading("openapi", async |_| Ok(OPENAPI.to_owned())),
             ["applications"] => reading("applications", |_| self.applications()),
             ["applications", name, "call"] => {
-                self.invocation(Kind::Call, name, &mut query, head)?
+                self.invocation(RequestKind::Call, name, &mut query, head)?
             }
             ["applications", name, "query"] => {
-                self.invocation(Kind::Query, name, &mut query, head)?
+                self.invocation(RequestKind::Query, name, &mut query, head)?
             }
             ["applications", name, "lookup"] => self.lookup(name, &mut query)?,
             ["applications", _, "events"] => {
-                return Err(Cause::WrongMethod.because("this route takes only GET"));
+                return Err(ProblemKind::WrongMethod.because("this route takes only GET"));
             }
             ["wrap"] => {
                 let (prefix, about) = (query.text("prefix")?, query.text("about")?);
@@ -146,11 +149,11 @@ impl Api {
                 }
             }
             ["keys"] if query.has("at") => {
-                let asked = past::Asked::rows(&mut query)?;
+                let asked = past::PastPageRequest::rows(&mut query)?;
                 reading("keys", move |_| self.past(asked))
             }
             ["keys"] => {
-                let asked = past::Asked::rows(&mut query)?;
+                let asked = past::PastPageRequest::rows(&mut query)?;
                 reading("keys", move |_| async move {
                     // Before cluster version 2 the store has no revisions, so only blocks keep the pages together.
                     if self.client.has_switched().await {
@@ -161,13 +164,12 @@ impl Api {
                 })
             }
             ["changes"] => {
-                let asked = past::Asked::period(&mut query)?;
+                let asked = past::PastPageRequest::period(&mut query)?;
                 reading("changes", move |_| self.past(asked))
             }
             ["history"] if query.has("prefix") => {
-                return Err(
-                    Cause::Malformed.because("the history of a prefix is at /conclave/v1/changes")
-                );
+                return Err(ProblemKind::Malformed
+                    .because("the history of a prefix is at /conclave/v1/changes"));
             }
             ["history"] => {
                 let (key, deleted) = (query.key()?, query.flag("deleted")?);
@@ -196,7 +198,7 @@ impl Api {
             ["verify"] => {
                 let count = query.parsed("signers", "quorum", |text| text.parse().ok())?;
                 let demand = demand(count, &query.texts("signed_by")?, self.client.genesis())
-                    .map_err(|error| Cause::Malformed.because(error))?;
+                    .map_err(|error| ProblemKind::Malformed.because(error))?;
                 Route {
                     body_bytes_max: RECEIPT_BYTES_MAX,
                     ..reading("verify", |file| self.verify(file, demand))
@@ -207,7 +209,7 @@ impl Api {
                 ..reading("endorse", |file| self.endorse(file))
             },
             _ => {
-                return Err(Cause::NotFound
+                return Err(ProblemKind::NotFound
                     .because("there is no such route; /conclave/v1/openapi.json lists them"));
             }
         };
@@ -222,7 +224,7 @@ fn segments(head: &Parts) -> Vec<&str> {
 /// The JSON of a body.
 fn json_in(body: &[u8]) -> Result<String, Problem> {
     let malformed = |error: &dyn std::error::Error| {
-        Cause::Malformed.because(format!("the body is not JSON: {error}"))
+        ProblemKind::Malformed.because(format!("the body is not JSON: {error}"))
     };
     let text = conclave_config::text::decode(body).map_err(|it| malformed(&it))?;
     serde_json::from_str(&text).map(|it| RawValue::get(it).to_owned()).map_err(|it| malformed(&it))

@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::parameters::Parameters;
-use super::problem::{Cause, Problem};
+use super::problem::{Problem, ProblemKind};
 use super::{LIMIT_DEFAULT, LIMIT_MAX};
 
 /// The refusal of a cursor that belongs to another list.
@@ -26,7 +26,7 @@ impl Paging {
             (Some(key), None) => KeyRange::key(key),
             (None, Some(prefix)) => KeyRange::prefix(prefix),
             _ => {
-                return Err(Cause::Malformed
+                return Err(ProblemKind::Malformed
                     .because("give either the parameter key or the parameter prefix"));
             }
         };
@@ -40,7 +40,7 @@ impl Paging {
     /// Where the page begins; `None` for the first one.
     pub(super) fn cursor<C: DeserializeOwned>(&self) -> Result<Option<C>, Problem> {
         let cursor = self.after.as_ref().map(|it| wire::decode(it, 2 * it.len()));
-        cursor.transpose().map_err(|_| Cause::Malformed.because(WRONG_AFTER))
+        cursor.transpose().map_err(|_| ProblemKind::Malformed.because(WRONG_AFTER))
     }
 }
 

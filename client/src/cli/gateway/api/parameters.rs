@@ -6,7 +6,7 @@ use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
-use super::problem::{Cause, Problem};
+use super::problem::{Problem, ProblemKind};
 
 /// The parameters of a query that no route has taken yet.
 pub(super) struct Parameters<'a>(Vec<(&'a str, &'a str)>);
@@ -23,7 +23,7 @@ impl<'a> Parameters<'a> {
 
     pub(super) fn key(&mut self) -> Result<Vec<u8>, Problem> {
         let key = self.bytes("key").filter(|key| !key.is_empty());
-        key.ok_or_else(|| Cause::Malformed.because("the parameter key is missing"))
+        key.ok_or_else(|| ProblemKind::Malformed.because("the parameter key is missing"))
     }
 
     /// A key or a prefix may have any bytes.
@@ -41,14 +41,14 @@ impl<'a> Parameters<'a> {
             self.take(name).map(|text| parse(&percent_decode_str(text).decode_utf8_lossy()));
         parsed
             .transpose()
-            .map_err(|why| Cause::Malformed.because(format!("{name} is not valid: {why}")))
+            .map_err(|why| ProblemKind::Malformed.because(format!("{name} is not valid: {why}")))
     }
 
     pub(super) fn text(&mut self, name: &str) -> Result<String, Problem> {
         let decode = |text: &str| {
             Some(percent_decode_str(&text.replace('+', " ")).decode_utf8().ok()?.into_owned())
         };
-        let missing = || Cause::Malformed.because(format!("the parameter {name} is missing"));
+        let missing = || ProblemKind::Malformed.because(format!("the parameter {name} is missing"));
         self.parsed(name, "UTF-8", decode)?.ok_or_else(missing)
     }
 
@@ -69,7 +69,7 @@ impl<'a> Parameters<'a> {
         expected: &str,
         parse: impl FnOnce(&str) -> Option<T>,
     ) -> Result<Option<T>, Problem> {
-        let malformed = || Cause::Malformed.because(format!("{name} must be {expected}"));
+        let malformed = || ProblemKind::Malformed.because(format!("{name} must be {expected}"));
         self.take(name).map(|text| parse(text).ok_or_else(malformed)).transpose()
     }
 
@@ -84,7 +84,7 @@ impl<'a> Parameters<'a> {
     /// Refuses what is left, since a misspelled parameter would otherwise be ignored.
     pub(super) fn finish(self) -> Result<(), Problem> {
         let Some((name, _)) = self.0.first() else { return Ok(()) };
-        Err(Cause::Malformed
+        Err(ProblemKind::Malformed
             .because(format!("the parameter {} is unknown here, or repeated", shown(name, 80))))
     }
 
@@ -100,7 +100,7 @@ pub(super) fn number<T: FromStr + Ord + Display>(
     range: RangeInclusive<T>,
 ) -> Result<T, Problem> {
     text.parse().ok().filter(|number| range.contains(number)).ok_or_else(|| {
-        Cause::Malformed.because(format!(
+        ProblemKind::Malformed.because(format!(
             "{name} must be a number from {} to {}",
             range.start(),
             range.end()

@@ -2,7 +2,7 @@
 
 use conclave_client_lib::sealing::Protection;
 use conclave_config::ExitCode;
-use conclave_protocol::past::{Change, Cursor, Place, Selection};
+use conclave_protocol::past::{Change, ChangePlace, Cursor, Selection};
 use conclave_protocol::types::Sequence;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
@@ -10,16 +10,16 @@ use std::time::{Duration, Instant};
 use super::Api;
 use super::pages::{Paging, WRONG_AFTER, next_text};
 use super::parameters::Parameters;
-use super::problem::{Cause, Problem};
+use super::problem::{Problem, ProblemKind};
 use crate::cli::output::Failure;
-use crate::cli::past::{Line, Opener, Reader, When, Zone};
+use crate::cli::past::{ChangeLine, Opener, Reader, When, Zone};
 
 /// A response ends early at so many bytes of keys and values, or after this time.
 const BYTES_MAX: usize = 4 << 20;
 const TIME_MAX: Duration = Duration::from_secs(2);
 
 /// A request for one page.
-pub(super) struct Asked {
+pub(super) struct PastPageRequest {
     pub paging: Paging,
     span: Span,
     zone: Zone,
@@ -35,7 +35,7 @@ enum Span {
     Period(Option<When>, Option<When>),
 }
 
-impl Asked {
+impl PastPageRequest {
     pub(super) fn rows(query: &mut Parameters<'_>) -> Result<Self, Problem> {
         let at = query.literal("at", When::parse)?.unwrap_or(When::Now);
         Self::new(query, Span::At(at))
@@ -70,7 +70,7 @@ impl Asked {
         let (whole, end) = match span {
             Span::At(at) => (Selection::Rows { keys, at: height }, Some(at)),
             Span::Period(_, until) => {
-                (Selection::Period { keys, from: Place::default(), through: height }, until)
+                (Selection::Period { keys, from: ChangePlace::default(), through: height }, until)
             }
         };
         whole
@@ -81,7 +81,7 @@ impl Asked {
 }
 
 impl Api {
-    pub(super) async fn past(&self, asked: Asked) -> Result<String, Problem> {
+    pub(super) async fn past(&self, asked: PastPageRequest) -> Result<String, Problem> {
         let after = asked.paging.cursor()?;
         let _turn = self.large.acquire().await;
         let (limit, is_row, start) =
@@ -98,7 +98,7 @@ impl Api {
         {
             bytes += page.changes.iter().map(Change::bytes).sum::<usize>();
             next = page.next;
-            let lines = Line::of(page.changes, !is_row, Opener::Values(&self.client)).await?;
+            let lines = ChangeLine::of(page.changes, !is_row, Opener::Values(&self.client)).await?;
             // A program must not take an envelope for the value.
             for line in lines
                 .iter()
@@ -120,11 +120,11 @@ impl Api {
 
 fn problem(Failure { code, message, .. }: Failure) -> Problem {
     let cause = if code == ExitCode::InvalidInput {
-        Cause::Malformed
+        ProblemKind::Malformed
     } else if code == ExitCode::Error {
-        Cause::OutOfReach
+        ProblemKind::OutOfReach
     } else {
-        Cause::Unavailable
+        ProblemKind::Unavailable
     };
     cause.because(message)
 }

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::Api;
 use super::pages::{Paging, WRONG_AFTER, next_text};
-use super::problem::{Cause, Problem};
+use super::problem::{Problem, ProblemKind};
 use crate::cli::common::sealed_values;
 
 /// The state that the first page has shown, and the key with which the next one begins.
@@ -34,7 +34,7 @@ impl Api {
             Some(cursor) if keys.contains(&cursor.from) => {
                 KeyRange { from: cursor.from.clone(), ..keys }
             }
-            Some(_) => return Err(Cause::Malformed.because(WRONG_AFTER)),
+            Some(_) => return Err(ProblemKind::Malformed.because(WRONG_AFTER)),
         };
         let range = Range { revision: after.as_ref().map(|it| it.revision), ..Range::new(keys) };
         let query =
@@ -75,11 +75,13 @@ fn problem(failure: CallFailure) -> Problem {
     match failure {
         CallFailure::Client(error) => error.into(),
         CallFailure::Refused(CallError::Refused(refusal)) => ClientError::Refused(refusal).into(),
-        CallFailure::Refused(CallError::Compacted { .. }) => Cause::OutOfReach
+        CallFailure::Refused(CallError::Compacted { .. }) => ProblemKind::OutOfReach
             .because("the state of the first page was compacted; begin again without `after`"),
         CallFailure::Refused(CallError::FutureRevision { .. }) => {
-            Cause::Malformed.because(WRONG_AFTER)
+            ProblemKind::Malformed.because(WRONG_AFTER)
         }
-        CallFailure::Refused(_) | CallFailure::NotSwitched => Cause::Unsupported.because(failure),
+        CallFailure::Refused(_) | CallFailure::NotSwitched => {
+            ProblemKind::Unsupported.because(failure)
+        }
     }
 }

@@ -8,7 +8,7 @@ use conclave_protocol::outcome::Refusal;
 
 /// The kinds of errors. `openapi.json` explains each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Cause {
+pub(super) enum ProblemKind {
     Malformed,
     Forbidden,
     NotFound,
@@ -31,11 +31,11 @@ pub(super) enum Cause {
 
 /// An error.
 pub(super) struct Problem {
-    pub cause: Cause,
+    pub cause: ProblemKind,
     pub message: String,
 }
 
-impl Cause {
+impl ProblemKind {
     pub(super) fn because(self, message: impl ToString) -> Problem {
         Problem { cause: self, message: message.to_string() }
     }
@@ -71,10 +71,12 @@ impl Problem {
         let may_have_run =
             error.is_unknown() || matches!(error, ClientError::Stopped | ClientError::Refused(_));
         let problem = Self::from(error);
-        let is_settled =
-            matches!(problem.cause, Cause::Forbidden | Cause::TooLarge | Cause::Malformed);
+        let is_settled = matches!(
+            problem.cause,
+            ProblemKind::Forbidden | ProblemKind::TooLarge | ProblemKind::Malformed
+        );
         if may_have_run && !is_settled {
-            Self { cause: Cause::OutcomeUnknown, ..problem }
+            Self { cause: ProblemKind::OutcomeUnknown, ..problem }
         } else {
             problem
         }
@@ -89,13 +91,13 @@ impl From<ClientError> for Problem {
             | ClientError::Sealed(_)
             | ClientError::Withheld(_)
             | ClientError::WentBack(_)
-            | ClientError::Refused(Refusal::Malformed(_)) => Cause::Malformed,
-            ClientError::Refused(Refusal::TooLarge { .. }) => Cause::TooLarge,
+            | ClientError::Refused(Refusal::Malformed(_)) => ProblemKind::Malformed,
+            ClientError::Refused(Refusal::TooLarge { .. }) => ProblemKind::TooLarge,
             ClientError::Refused(
                 Refusal::NotRegistered | Refusal::Role { .. } | Refusal::Prefix,
-            ) => Cause::Forbidden,
-            ClientError::Rejected { unknown: false, .. } => Cause::Forbidden,
-            _ => Cause::Unavailable,
+            ) => ProblemKind::Forbidden,
+            ClientError::Rejected { unknown: false, .. } => ProblemKind::Forbidden,
+            _ => ProblemKind::Unavailable,
         };
         cause.because(error)
     }
@@ -107,9 +109,9 @@ impl From<BrowseError> for Problem {
         match error {
             BrowseError::Client(error) => error.into(),
             BrowseError::NoBlock { .. } | BrowseError::NotFound(_) => {
-                Cause::NotFound.because(error)
+                ProblemKind::NotFound.because(error)
             }
-            _ => Cause::Unavailable.because(error),
+            _ => ProblemKind::Unavailable.because(error),
         }
     }
 }
@@ -117,7 +119,7 @@ impl From<BrowseError> for Problem {
 impl From<Problem> for OwnResponse {
     fn from(Problem { cause, message }: Problem) -> Self {
         let (status, word) = cause.parts();
-        let outcome = if cause == Cause::OutcomeUnknown {
+        let outcome = if cause == ProblemKind::OutcomeUnknown {
             WriteOutcome::Unknown
         } else {
             WriteOutcome::Refused

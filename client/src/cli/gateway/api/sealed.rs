@@ -7,7 +7,7 @@ use conclave_http::offload;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::parameters::Parameters;
-use super::problem::{Cause, Problem};
+use super::problem::{Problem, ProblemKind};
 use super::{Api, json_in};
 use crate::cli::common::sealed_for::SealedFor;
 use crate::cli::common::secret_fields::SecretFields;
@@ -35,7 +35,7 @@ impl Api {
                 .then_some("public_input excludes wrap and sealed_for")
         };
         if let Some(mistake) = mistake {
-            return Err(Cause::Malformed.because(mistake));
+            return Err(ProblemKind::Malformed.because(mistake));
         }
         // The gateway's readers are for all its calls. Those of a request say that this call has a secret.
         let demand = if readers.is_empty() { Demand::UndeclaredCalls } else { Demand::All };

@@ -7,7 +7,7 @@ use conclave_config::genesis::join_file;
 use conclave_protocol::governance::Denial;
 use serde_json::{Value, json};
 
-use super::continuing::Earlier;
+use super::continuing::EarlierCluster;
 use super::list::{generation_json, named, recipient_json};
 use super::partners::Partners;
 use crate::cli::common::Common;
@@ -17,14 +17,14 @@ use crate::cli::output::{Failure, Format, Table, note, print, print_json, printa
 #[derive(Debug, Args)]
 pub(super) struct Create {
     #[command(flatten)]
-    target: Target,
+    target: PrefixArguments,
     #[command(flatten)]
     partners: Partners,
     /// Takes over a seal whose organization was expelled, or your own from a replaced owner; its recipients get no earlier secret
     #[arg(long, conflicts_with = "state")]
     take_over: bool,
     #[command(flatten)]
-    earlier: Earlier,
+    earlier: EarlierCluster,
     /// Seals the prefix although it ends within a word, or looks like a pattern
     #[arg(long)]
     force: bool,
@@ -34,7 +34,7 @@ pub(super) struct Create {
 #[command(group = ArgGroup::new("added").args(["files", "names"]).multiple(true).required(true))]
 pub(super) struct Add {
     #[command(flatten)]
-    target: Target,
+    target: PrefixArguments,
     #[command(flatten)]
     partners: Partners,
 }
@@ -42,7 +42,7 @@ pub(super) struct Add {
 #[derive(Debug, Args)]
 pub(super) struct Remove {
     #[command(flatten)]
-    target: Target,
+    target: PrefixArguments,
     /// The recipient's organization
     organization: String,
 }
@@ -55,7 +55,7 @@ pub(super) struct Renew {
 }
 
 #[derive(Debug, Args)]
-struct Target {
+struct PrefixArguments {
     /// The prefix
     prefix: String,
     /// Shows who would be able to read the prefix, and changes nothing
@@ -101,7 +101,7 @@ impl Remove {
     }
 }
 
-impl Target {
+impl PrefixArguments {
     async fn change(
         &self,
         client: &Client,

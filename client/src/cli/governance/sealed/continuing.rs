@@ -13,7 +13,7 @@ use crate::cli::governance::state_file::StateFile;
 use crate::cli::output::{Failure, warn};
 
 #[derive(Debug, Args)]
-pub(super) struct Earlier {
+pub(super) struct EarlierCluster {
     /// Keeps the values readable that this state file of an earlier cluster has under the prefix
     #[arg(long = "continue", value_name = "FILE")]
     state: Option<PathBuf>,
@@ -35,7 +35,7 @@ enum Past {
     Drop,
 }
 
-impl Earlier {
+impl EarlierCluster {
     /// Unwraps the secrets that the state file has for a prefix; `None` without a file.
     pub(super) async fn secrets(
         self,

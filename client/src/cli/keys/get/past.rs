@@ -8,9 +8,9 @@ use serde_json::{Map, Value, json};
 
 use super::{Get, START_JSON, without_value};
 use crate::cli::common::{Common, found_json, write_value};
-use crate::cli::copies::source::{Decryption, Source};
+use crate::cli::copies::source::{CopySource, Decryption};
 use crate::cli::output::{Failure, Format, json_line};
-use crate::cli::past::{Line, Lines, Opener, Reader, SpooledText, When};
+use crate::cli::past::{ChangeLine, Opener, Reader, SelectionLines, SpooledText, When};
 
 impl Get {
     /// Prints a key, or the keys from it up to the end of `range`, and returns their number.
@@ -36,20 +36,21 @@ impl Get {
         &self,
         reader: &mut Reader,
         selection: &Selection,
-        source: Option<&Source>,
+        source: Option<&CopySource>,
         format: Format,
         is_range: bool,
     ) -> Result<usize, Failure> {
-        let columns = Line::TITLES.len() - usize::from(self.keys_only);
+        let columns = ChangeLine::TITLES.len() - usize::from(self.keys_only);
         let is_table = format == Format::Table && !self.count_only && self.out.is_none();
-        let mut text = SpooledText::new(if is_table { &Line::TITLES[..columns] } else { &[] })?;
+        let mut text =
+            SpooledText::new(if is_table { &ChangeLine::TITLES[..columns] } else { &[] })?;
         let opener = match source {
             None => Opener::Nothing,
             // This source decrypts nothing, and so asks for no passphrase.
             Some(source) if self.keys_only || self.count_only => Opener::Copy(source, |_| true),
             Some(source) => Opener::Values(source.opener()),
         };
-        let mut lines = Lines::new(reader, selection, self.limit(), opener);
+        let mut lines = SelectionLines::new(reader, selection, self.limit(), opener);
         let (mut single, mut separator) = (None, START_JSON);
         while let Some(page) = lines.next(reader).await? {
             for line in page.into_iter().filter(|_| !self.count_only) {
@@ -73,7 +74,7 @@ impl Get {
             }
         }
         // A script must not take an envelope for the value.
-        if let Some(Line { entry, .. }) = single
+        if let Some(ChangeLine { entry, .. }) = single
             .as_ref()
             .filter(|it| it.inputs.protection == Protection::Unreadable && !self.keys_only)
         {
@@ -86,7 +87,7 @@ impl Get {
         }
         let count = usize::try_from(lines.count).unwrap_or(usize::MAX);
         if let Some(path) = &self.out {
-            if let Some(Line { entry, inputs, .. }) = single {
+            if let Some(ChangeLine { entry, inputs, .. }) = single {
                 write_value(path, entry.value, inputs.protection).await?;
             }
             return Ok(count);
@@ -115,7 +116,7 @@ impl Get {
         text.print().await.map(|()| count)
     }
 
-    fn past_json(&self, line: &Line, reader: &Reader) -> Map<String, Value> {
+    fn past_json(&self, line: &ChangeLine, reader: &Reader) -> Map<String, Value> {
         let mut object = line.json(&reader.zone, true);
         object.extend(line.entry.lease.map(|it| ("lease".to_owned(), it.to_string().into())));
         if self.keys_only {

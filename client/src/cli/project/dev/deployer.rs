@@ -153,7 +153,7 @@ impl Deployer {
             &ask::overview(proposer).await?,
             (motion, Some(module)),
             // The cluster holds no real data, and changing fields is what a developer does there.
-            vote::Accepted { force: self.force, field_changes: true },
+            vote::AcceptedRisks { force: self.force, field_changes: true },
         )
         .await?;
         vote.warnings.iter().for_each(|it| warn(it));

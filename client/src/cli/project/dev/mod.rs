@@ -23,7 +23,7 @@ use crate::cli::gateway::parse_origin;
 use crate::cli::output::{Failure, note, print};
 use deployer::Deployer;
 use partners::Partners;
-use source::Source;
+use source::ProjectSource;
 
 /// PBFT needs so many. With fewer organizations, some have two.
 const REPLICAS_MIN: usize = 4;
@@ -58,7 +58,7 @@ impl Dev {
         let failed = |error| Failure::new(ExitCode::Io, format!("cannot start: {error}"));
         let mut hangup = Hangups::catch().map_err(failed)?;
         let scratch = tempfile::Builder::new().prefix("conclave-dev-").tempdir().map_err(failed)?;
-        let source = Source::open(&self.directory, scratch.path())?;
+        let source = ProjectSource::open(&self.directory, scratch.path())?;
         let addresses = self.addresses()?;
         let console = Page::bind(addresses[0]).await?;
         let names = self.partners.names();
@@ -151,7 +151,10 @@ fn start_gateway(
     Process::start(&mut command)
 }
 
-async fn upgrade_on_changes(mut source: Source, mut deployer: Deployer) -> Result<(), Failure> {
+async fn upgrade_on_changes(
+    mut source: ProjectSource,
+    mut deployer: Deployer,
+) -> Result<(), Failure> {
     loop {
         source.changed().await;
         say("building")?;

@@ -25,7 +25,7 @@ const ASC_CONFIGURATION: &str = "node_modules/conclave-application/asconfig.json
 type Stamps = BTreeMap<PathBuf, (Option<SystemTime>, u64)>;
 
 /// A project in Rust or AssemblyScript.
-pub(super) struct Source {
+pub(super) struct ProjectSource {
     directory: PathBuf,
     /// The file that the compiler of AssemblyScript writes; `None` for Rust.
     asc_output: Option<PathBuf>,
@@ -35,7 +35,7 @@ pub(super) struct Source {
 /// A compiler and its children, which end when this is dropped.
 struct Group(Option<u32>);
 
-impl Source {
+impl ProjectSource {
     pub(super) fn open(project: &Path, scratch: &Path) -> Result<Self, Failure> {
         let directory =
             project.canonicalize().map_err(|error| Failure::file("read", project, &error))?;

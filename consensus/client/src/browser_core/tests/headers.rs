@@ -7,7 +7,7 @@ use crate::browser_core::no_reply::NoReply;
 use crate::header_chain::HeaderChain;
 use crate::header_claims::Mark;
 use conclave_protocol::fixture::growing::{ROOT, certificate, early, founded, grown, late, member};
-use conclave_protocol::frames::browse_wire::{Entry, Reply, Unavailable};
+use conclave_protocol::frames::browse_wire::{BlockEntry, Reply, Unavailable};
 use conclave_protocol::message::BlockHeader;
 use conclave_protocol::state_proof::StateProof;
 use conclave_protocol::transfer_target::TransferTarget;
@@ -27,7 +27,12 @@ fn verdict(
 }
 
 /// Checks a page of a block whose header has this mark.
-fn check(header: &BlockHeader, mark: Mark, index: u32, entries: &[Entry]) -> Result<(), NoReply> {
+fn check(
+    header: &BlockHeader,
+    mark: Mark,
+    index: u32,
+    entries: &[BlockEntry],
+) -> Result<(), NoReply> {
     let mut core = byzantine();
     core.keep(marked(header.clone(), mark));
     core.check_page(header, index, entries)

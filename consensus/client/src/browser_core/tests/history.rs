@@ -6,7 +6,7 @@ use crate::browser_core::history::{ChangeBatch, EarlierWalk, LifeWalk, ProvenCha
 use crate::browser_core::no_reply::NoReply;
 use crate::header_claims::Mark;
 use conclave_protocol::fixture::growing::member;
-use conclave_protocol::frames::browse_wire::{Entry, PageEnd, Query, Reply, Unavailable};
+use conclave_protocol::frames::browse_wire::{BlockEntry, PageEnd, Query, Reply, Unavailable};
 use conclave_protocol::key_changes::KeyChange;
 use conclave_protocol::kv::KeyValue;
 use conclave_protocol::types::Sequence;
@@ -27,16 +27,16 @@ fn proven() -> BrowserCore {
     knowing(byzantine(), Mark::Proven)
 }
 
-fn entries_of(height: u64) -> Vec<Entry> {
+fn entries_of(height: u64) -> Vec<BlockEntry> {
     block(height, BLOCKS.iter().find(|it| it.0 == height).unwrap().1).1
 }
 
 /// The true entries at these heights and indexes.
-fn entries(positions: &[(u64, usize)]) -> Vec<Entry> {
+fn entries(positions: &[(u64, usize)]) -> Vec<BlockEntry> {
     positions.iter().map(|(height, index)| entries_of(*height).remove(*index)).collect()
 }
 
-fn changes(entries: &[Entry]) -> Vec<ProvenChange> {
+fn changes(entries: &[BlockEntry]) -> Vec<ProvenChange> {
     entries.iter().rev().flat_map(|it| ProvenChange::in_entry(KEY, it)).collect()
 }
 
@@ -56,7 +56,7 @@ fn walk() -> LifeWalk<'static> {
     read(70, 6, (63, 67))
 }
 
-fn offer(walk: &mut LifeWalk<'_>, entries: Vec<Entry>, end: PageEnd) -> Result<bool, NoReply> {
+fn offer(walk: &mut LifeWalk<'_>, entries: Vec<BlockEntry>, end: PageEnd) -> Result<bool, NoReply> {
     let page = walk.page_of(Reply::Changes { entries, end })?;
     walk.take_page(&proven(), page)
 }
@@ -104,7 +104,7 @@ fn a_replica_that_skips_repeats_or_pads_versions_is_caught_and_another_one_goes_
 fn an_invented_version_is_not_taken() {
     let (mut walk, invented) = (walk(), block(66, "6").1);
     assert!(offer(&mut walk, invented.clone(), PageEnd::More).is_err());
-    let moved = vec![Entry { height: Sequence(65), ..invented[0].clone() }];
+    let moved = vec![BlockEntry { height: Sequence(65), ..invented[0].clone() }];
     let offered = offer(&mut walk, moved, PageEnd::More);
     assert_eq!(offered, Err(wrong("invented a transaction of block 65")));
     assert_eq!(text(&walk.found), "");
@@ -234,7 +234,7 @@ fn earlier_lives_begin_at_the_last_delete_even_in_the_request_that_created_the_k
 
 #[test]
 fn a_page_of_earlier_lives_that_is_invented_unordered_padded_or_stuck_is_refused() {
-    let padding = vec![Entry { height: Sequence(62), ..entries_of(64).remove(1) }];
+    let padding = vec![BlockEntry { height: Sequence(62), ..entries_of(64).remove(1) }];
     let mut core = proven();
     core.keep(marked(block(62, "3 -").0, Mark::Proven));
     let unordered = entries(&[(61, 1), (63, 2)]);
@@ -272,7 +272,7 @@ fn where_replicas_do_not_lie_a_page_that_needs_no_query_is_only_reported_too() {
 fn an_observer_may_only_add_older_changes_of_the_key_to_the_page_of_the_voters() {
     let (known, walk) = (entries(&[(63, 2)]), earlier(&proven(), 2));
     let is_longer =
-        |core, page: Vec<Entry>, end| walk.is_longer(&core, (&member(7), &page, end), &known);
+        |core, page: Vec<BlockEntry>, end| walk.is_longer(&core, (&member(7), &page, end), &known);
     let longer = entries(&[(63, 2), (63, 1)]);
     assert!(is_longer(byzantine(), longer.clone(), FLOOR));
     assert!(is_longer(byzantine(), known.clone(), PageEnd::Complete));

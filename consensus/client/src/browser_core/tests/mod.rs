@@ -11,7 +11,7 @@ use conclave_crypto::keys::SecretKey;
 use conclave_crypto::merkle::MerkleTree;
 use conclave_protocol::epoch_chain::EpochChain;
 use conclave_protocol::fixture::growing::{grown, late, member};
-use conclave_protocol::frames::browse_wire::{Entry, Unavailable};
+use conclave_protocol::frames::browse_wire::{BlockEntry, Unavailable};
 use conclave_protocol::kv::{Answer, Operation, OperationResult, Transaction};
 use conclave_protocol::membership::Membership;
 use conclave_protocol::message::{BlockHeader, Request, RequestBody, SignedRequest, result_leaf};
@@ -59,11 +59,11 @@ fn missing(height: u64) -> NoReply {
 }
 
 /// A block with one request for each word. In a word, a digit puts that version of [`KEY`], `x` deletes it, and `-` puts another key.
-fn block(height: u64, words: &str) -> (BlockHeader, Vec<Entry>) {
+fn block(height: u64, words: &str) -> (BlockHeader, Vec<BlockEntry>) {
     let requests = Vec::from_iter((1..).zip(words.split_whitespace()).map(request));
     let leaves = requests.iter().map(|(request, result)| result_leaf(&request.digest(), result));
     let tree = MerkleTree::new(leaves.collect());
-    let entry = |(index, (request, result))| Entry {
+    let entry = |(index, (request, result))| BlockEntry {
         height: Sequence(height),
         request,
         result,

@@ -3,7 +3,7 @@
 use super::*;
 use conclave_protocol::frames::epoch_wire::{Announcement, Settings, ends_frame};
 use conclave_protocol::membership::Limits;
-use conclave_protocol::message::{Batch, Change, Configure};
+use conclave_protocol::message::{Batch, BatchChange, Configure};
 use conclave_protocol::version::ClusterVersion;
 
 /// Grows the cluster to seven members, and returns the end of epoch 0.
@@ -106,8 +106,12 @@ fn clients_get_the_end_of_an_epoch_without_its_batch() {
     let mut end = grow_to_seven(&mut cluster);
     let configure =
         Configure { pending: 1, members: end.next.members.clone(), limits: Limits::default() };
-    end.batch =
-        Arc::new(Batch::new(Timestamp(5), true, Some(Change::Configure(configure)), Vec::new()));
+    end.batch = Arc::new(Batch::new(
+        Timestamp(5),
+        true,
+        Some(BatchChange::Configure(configure)),
+        Vec::new(),
+    ));
     let frame = ends_frame(vec![end]);
     assert!(matches!(&frame, NodeFrame::EpochEnds(ends) if *ends[0].batch == Batch::null()));
     let _ = session.on_frame(ReplicaId(0), frame, 5);

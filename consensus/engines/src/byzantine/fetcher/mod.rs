@@ -15,11 +15,11 @@ mod runs;
 #[cfg(test)]
 mod tests;
 
+pub(super) use self::patience::FetchStanding;
 pub(crate) use self::patience::Need;
-pub(super) use self::patience::Standing;
 
 use self::patience::{PATIENCE_MS_MAX, Patience};
-use self::runs::Run;
+use self::runs::RequestedRun;
 use crate::downlink::Downlink;
 use crate::links::Links;
 use crate::round_trips::RoundTrips;
@@ -47,15 +47,15 @@ pub(crate) struct Search {
 pub(super) struct Fetcher {
     downlink: Downlink,
     patience: Patience,
-    sources: BTreeMap<ReplicaId, Source>,
-    runs: Vec<Run>,
+    sources: BTreeMap<ReplicaId, FetchSource>,
+    runs: Vec<RequestedRun>,
     /// Counts the runs, so that peers are asked in turn.
     turn: usize,
 }
 
 /// A peer that was asked for something.
 #[derive(Default)]
-struct Source {
+struct FetchSource {
     /// When it was asked for a single batch that has not come.
     asked_ms: Option<u64>,
     /// How many bytes a second it sent in its last run, and until when that counts.
@@ -92,7 +92,7 @@ impl Fetcher {
         &mut self,
         timing: Timing<'_>,
         step_ms: u64,
-        standing: &Standing,
+        standing: &FetchStanding,
         batch_bytes_max: u32,
     ) {
         self.downlink.tick(step_ms);

@@ -34,7 +34,7 @@ pub(crate) enum Need {
 }
 
 /// How far a replica and its peers have come.
-pub(crate) struct Standing {
+pub(crate) struct FetchStanding {
     pub(crate) sizes: Quorums,
     /// The last batch that it has handed to its ledger.
     pub(crate) delivered: Sequence,
@@ -80,7 +80,7 @@ impl Patience {
         timing: Timing<'_>,
         downlink: &Downlink,
         occupied_ms: u64,
-        standing: &Standing,
+        standing: &FetchStanding,
     ) {
         let Timing { now_ms, base_ms, .. } = timing;
         let has_delivered =
@@ -110,7 +110,11 @@ impl Patience {
         PATIENCE_MS_MAX
     }
 
-    fn choose_bound_ms(&self, Timing { now_ms, base_ms, .. }: Timing<'_>, own: &Standing) -> u64 {
+    fn choose_bound_ms(
+        &self,
+        Timing { now_ms, base_ms, .. }: Timing<'_>,
+        own: &FetchStanding,
+    ) -> u64 {
         let f = own.sizes.f();
         // Without this replica's CHECKPOINT, the window or epoch of the others cannot end.
         let lacks_checkpoint =

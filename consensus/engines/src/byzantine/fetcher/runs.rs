@@ -3,7 +3,7 @@
 //! A slow run does not show which end is slow. So a second peer, its *rival*, is asked to begin at the last quarter, and the first is
 //! left if the rival is much quicker.
 
-use super::{FETCH_MS, Fetcher, PATIENCE_MS_MAX, Source, Timing};
+use super::{FETCH_MS, FetchSource, Fetcher, PATIENCE_MS_MAX, Timing};
 use crate::downlink::BYTES_PER_MS_MIN;
 use conclave_crypto::{mistake, reached};
 use conclave_protocol::decision::{RUN_BLOCKS, RUN_BYTES};
@@ -24,7 +24,7 @@ const PACE_MS: u64 = 10_000;
 const RUNS_MISSED_MAX: u32 = 2;
 
 /// A run that one peer was asked for.
-pub(super) struct Run {
+pub(super) struct RequestedRun {
     from: ReplicaId,
     after: Sequence,
     asked_ms: u64,
@@ -173,8 +173,9 @@ impl Fetcher {
     }
 
     pub(super) fn assert_runs(&self) {
-        let are_rivals =
-            |one: &Run, other: &Run| one.from != other.from && one.has_rival && other.has_rival;
+        let are_rivals = |one: &RequestedRun, other: &RequestedRun| {
+            one.from != other.from && one.has_rival && other.has_rival
+        };
         assert!(
             self.runs.len() < 2 || matches!(&self.runs[..], [one, other] if are_rivals(one, other)),
             "runs that are no rivals are in flight together"
@@ -190,7 +191,7 @@ impl Fetcher {
         let turn = self.turn.wrapping_add(1);
         let (from, after) = offers[turn.checked_rem(offers.len())?];
         self.turn = turn;
-        self.runs.push(Run {
+        self.runs.push(RequestedRun {
             from,
             after,
             asked_ms: now_ms,
@@ -206,7 +207,7 @@ impl Fetcher {
 
     /// Notes how quickly a peer sent a run that has ended. A run of a few batches may end at once, and the next one begins with a
     /// tick: so a run counts as at least that long.
-    fn note_pace(&mut self, now_ms: u64, run: &Run) {
+    fn note_pace(&mut self, now_ms: u64, run: &RequestedRun) {
         let took_ms = now_ms.saturating_sub(run.asked_ms).max(RUN_ENDS_MS);
         let source = self.sources.entry(run.from).or_default();
         let until_ms = now_ms + PACE_MS.max(SLOW_FACTOR * took_ms);
@@ -215,7 +216,7 @@ impl Fetcher {
     }
 }
 
-impl Source {
+impl FetchSource {
     /// The bytes a second of its last run, if that is recent.
     fn pace_at(&self, now_ms: u64) -> Option<u64> {
         self.pace.filter(|(_, until_ms)| now_ms < *until_ms).map(|(pace, _)| pace)

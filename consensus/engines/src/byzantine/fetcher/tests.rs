@@ -1,6 +1,6 @@
 //! Tests the fetcher alone, on a link whose arriving bytes the test chooses.
 
-use super::{FETCH_MS, Fetcher, Need, PATIENCE_MS_MAX, Search, Standing, Timing};
+use super::{FETCH_MS, FetchStanding, Fetcher, Need, PATIENCE_MS_MAX, Search, Timing};
 use crate::links::Links;
 use crate::round_trips::RoundTrips;
 use conclave_protocol::in_flight::Payload;
@@ -32,12 +32,12 @@ struct Replica {
     fetcher: Fetcher,
     now_ms: u64,
     round_trips: RoundTrips,
-    standing: Standing,
+    standing: FetchStanding,
 }
 
 impl Replica {
     fn new() -> Self {
-        let standing = Standing {
+        let standing = FetchStanding {
             sizes: Faults::Byzantine.of(4),
             delivered: Sequence(0),
             reported: Sequence(0),
@@ -52,7 +52,7 @@ impl Replica {
         }
     }
 
-    fn with<T>(&mut self, act: impl FnOnce(&mut Fetcher, Timing<'_>, &Standing) -> T) -> T {
+    fn with<T>(&mut self, act: impl FnOnce(&mut Fetcher, Timing<'_>, &FetchStanding) -> T) -> T {
         let (now_ms, round_trips) = (self.now_ms, &self.round_trips);
         let timing = Timing { now_ms, base_ms: TIMEOUT_MS, learned_ms: TIMEOUT_MS, round_trips };
         act(&mut self.fetcher, timing, &self.standing)
@@ -104,7 +104,7 @@ fn a_late_proposal_and_each_peer_get_their_time_before_the_next_is_asked() {
 
 #[test]
 fn arriving_bytes_delay_a_fetch_only_as_long_as_the_replica_can_afford() {
-    let first_asks_at_ms = |change: fn(&mut Standing)| {
+    let first_asks_at_ms = |change: fn(&mut FetchStanding)| {
         let mut replica = Replica::new();
         change(&mut replica.standing);
         replica.first_asks_at_ms()

@@ -23,7 +23,7 @@ mod vsr;
 mod zab;
 
 use self::message::{Message, Succession};
-use self::takeover::{LeaderChange, State, Takeover};
+use self::takeover::{LeaderChange, Takeover, TakeoverState};
 use super::election::Manner;
 use super::message::{Message as Core, Position};
 use super::{Raft, RaftConfig, RecoverError};
@@ -51,7 +51,7 @@ use std::sync::Arc;
 pub struct Family {
     raft: Raft,
     /// A relative runs this leader change in place of Raft's elections. Raft itself has none.
-    relative: Option<(Box<dyn LeaderChange>, State)>,
+    relative: Option<(Box<dyn LeaderChange>, TakeoverState)>,
 }
 
 impl Family {
@@ -71,7 +71,7 @@ impl Family {
                 Relative::Vsr => Box::<vsr::Vsr>::default(),
                 Relative::Zab => Box::<zab::Zab>::default(),
             };
-            (change, State::new(relative))
+            (change, TakeoverState::new(relative))
         });
         let manner = relative.as_ref().map_or(Manner::RAFT, |(change, _)| change.manner());
         let (raft, effects) = Raft::recover_in(manner, config, journal, tip, now)?;

@@ -41,7 +41,7 @@ pub(super) trait LeaderChange: Send {
 }
 
 /// The state of a takeover that outlasts a step.
-pub(super) struct State {
+pub(super) struct TakeoverState {
     pub(super) relative: Relative,
     /// The term in which this replica polls.
     polls_in: Option<Term>,
@@ -71,7 +71,7 @@ pub(super) struct Pull {
     pub(super) after: Position,
 }
 
-impl State {
+impl TakeoverState {
     pub(super) fn new(relative: Relative) -> Self {
         Self { relative, polls_in: None, candidacy: Candidacy::default(), sits_out_until_ms: 0 }
     }
@@ -85,14 +85,14 @@ impl State {
 /// A replica of a relative during one step.
 pub(super) struct Takeover<'a> {
     pub(super) raft: &'a mut Raft,
-    pub(super) state: &'a mut State,
+    pub(super) state: &'a mut TakeoverState,
     sends: &'a mut Vec<Effect<Message>>,
 }
 
 impl<'a> Takeover<'a> {
     pub(super) fn new(
         raft: &'a mut Raft,
-        state: &'a mut State,
+        state: &'a mut TakeoverState,
         sends: &'a mut Vec<Effect<Message>>,
     ) -> Self {
         Self { raft, state, sends }

@@ -1,10 +1,10 @@
 //! The frames of feeds. A feed is the stream of changes that one replica pushes to one client, for all of that
 //! client's watchers.
 //!
-//! | frame      | bytes                                       |
-//! |------------|---------------------------------------------|
-//! | to replica | `W`, and a [`Request`] in canonical encoding |
-//! | to client  | `W`, and a [`Report`] in canonical encoding  |
+//! | frame      | bytes                                           |
+//! |------------|-------------------------------------------------|
+//! | to replica | `W`, and a [`Request`] in canonical encoding    |
+//! | to client  | `W`, and a [`FeedReport`] in canonical encoding |
 
 mod filter;
 
@@ -20,7 +20,7 @@ const TAG: &[u8] = b"W";
 /// The feeds of one connection: the live one, its successor with other ranges, and four for late or slow watchers.
 pub const FEEDS_MAX: u8 = 6;
 
-/// A replica adds a change to a feed only while fewer [bytes](Change::bytes) than this are not acknowledged.
+/// A replica adds a change to a feed only while fewer [bytes](FeedChange::bytes) than this are not acknowledged.
 pub const CREDIT_BYTES: u64 = 1 << 20;
 
 /// The longest time for which a replica leaves a feed without a report, milliseconds.
@@ -47,12 +47,12 @@ pub struct Request {
     /// The feed.
     pub feed: FeedId,
     /// The demand.
-    pub demand: Demand,
+    pub demand: FeedDemand,
 }
 
 /// The kinds of [`Request`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Demand {
+pub enum FeedDemand {
     /// Opens the feed.
     Open {
         /// The changes that it carries.
@@ -70,13 +70,13 @@ pub enum Demand {
 
 /// A frame from a replica about a feed. It is that replica's word alone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Report {
+pub struct FeedReport {
     /// The feed.
     pub feed: FeedId,
     /// The `until` of the report before it, or the start of the feed. A lost report shows here.
     pub from: Position,
     /// All changes in `from..until` that pass the filter, in order.
-    pub changes: Vec<Change>,
+    pub changes: Vec<FeedChange>,
     /// How far the replica has looked, exclusive.
     pub until: Position,
     /// Whether the replica lacks the changes at `until`, which ends the feed.
@@ -85,7 +85,7 @@ pub struct Report {
 
 /// A change as feeds carry it. Correct replicas agree on all of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Change {
+pub struct FeedChange {
     /// The event; with the previous entry only if the filter asks for it.
     pub event: Event,
     /// Whether the filter asks for a previous entry that was too large to be kept.
@@ -112,13 +112,13 @@ impl Request {
     pub fn is_valid(&self) -> bool {
         self.feed.channel < FEEDS_MAX
             && match &self.demand {
-                Demand::Open { filter, .. } => filter.is_valid(),
-                Demand::Acknowledge(_) | Demand::Probe(_) | Demand::Close => true,
+                FeedDemand::Open { filter, .. } => filter.is_valid(),
+                FeedDemand::Acknowledge(_) | FeedDemand::Probe(_) | FeedDemand::Close => true,
             }
     }
 }
 
-impl Report {
+impl FeedReport {
     /// Encodes the frame.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
@@ -134,7 +134,7 @@ impl Report {
     }
 }
 
-impl Change {
+impl FeedChange {
     /// The credit that it takes, which is no less than its encoding.
     #[must_use]
     pub fn bytes(&self) -> u64 {

@@ -21,7 +21,7 @@ mod tests;
 
 pub use outline::quoted;
 
-use crate::applications::{self, EventId, EventRecord, Failure, Kind};
+use crate::applications::{self, EventId, EventRecord, Failure, RequestKind};
 use crate::governance::{self, extended};
 use crate::kv;
 use crate::kv::call::{self, Implied, OpResult, Response, TxnResult};
@@ -82,8 +82,8 @@ pub enum Effect {
 #[derive(Serialize)]
 struct Document<'a> {
     outcome: &'static str,
-    request: Asked<'a>,
-    result: Answered<'a>,
+    request: DescribedRequest<'a>,
+    result: DescribedAnswer<'a>,
     session: Option<Numbers>,
 }
 
@@ -95,7 +95,7 @@ struct Numbers {
 }
 
 #[derive(Serialize)]
-enum Asked<'a> {
+enum DescribedRequest<'a> {
     OpenSession { opened: u64, close: Option<SessionId>, nonce: &'a Bytes },
     Transaction(kv::Transaction),
     StoreCall(call::Call),
@@ -108,7 +108,7 @@ enum Asked<'a> {
 }
 
 #[derive(Serialize)]
-enum Answered<'a> {
+enum DescribedAnswer<'a> {
     Opened {
         session: SessionId,
     },
@@ -135,25 +135,28 @@ impl Account {
     pub fn new(body: &RequestBody, outcome: &Outcome) -> Self {
         let (request, session) = match body {
             RequestBody::OpenSession { opened, close, nonce } => (
-                Asked::OpenSession { opened: *opened, close: *close, nonce: Bytes::new(nonce) },
+                DescribedRequest::OpenSession {
+                    opened: *opened,
+                    close: *close,
+                    nonce: Bytes::new(nonce),
+                },
                 None,
             ),
             &RequestBody::Submit { session, number, acknowledged, ref operations } => {
-                let asked =
-                    Asked::decode(operations).unwrap_or(Asked::Undecoded(Bytes::new(operations)));
+                let asked = DescribedRequest::decode(operations)
+                    .unwrap_or(DescribedRequest::Undecoded(Bytes::new(operations)));
                 (asked, Some(Numbers { id: session, number, acknowledged }))
             }
         };
         let result = match outcome {
-            Outcome::Executed(bytes) => {
-                Answered::decode(bytes).unwrap_or(Answered::Undecoded(Bytes::new(bytes)))
-            }
-            &Outcome::Opened { session } => Answered::Opened { session },
-            &Outcome::Duplicate { height, index } => Answered::Duplicate { height, index },
-            Outcome::Refused(refusal) => Answered::Refused(refusal),
+            Outcome::Executed(bytes) => DescribedAnswer::decode(bytes)
+                .unwrap_or(DescribedAnswer::Undecoded(Bytes::new(bytes))),
+            &Outcome::Opened { session } => DescribedAnswer::Opened { session },
+            &Outcome::Duplicate { height, index } => DescribedAnswer::Duplicate { height, index },
+            Outcome::Refused(refusal) => DescribedAnswer::Refused(refusal),
         };
         let effect = match (result.effect(), &request) {
-            (Effect::Executed, Asked::Query { .. }) => Effect::Queried,
+            (Effect::Executed, DescribedRequest::Query { .. }) => Effect::Queried,
             (effect, _) => effect,
         };
         let outcome = match effect {
@@ -215,15 +218,15 @@ impl Account {
     }
 }
 
-impl<'a> Asked<'a> {
+impl<'a> DescribedRequest<'a> {
     fn decode(operations: &'a [u8]) -> Option<Self> {
         if let Some(applications::Request { kind, application, json: input }) =
             applications::Request::decode(operations)
         {
             let keyed = application.split_once('#');
             return Some(match kind {
-                Kind::Query => Self::Query { application, input },
-                Kind::Call => Self::Call {
+                RequestKind::Query => Self::Query { application, input },
+                RequestKind::Call => Self::Call {
                     application: keyed.map_or(application, |(name, _)| name),
                     input,
                     idempotency_key: keyed.map(|(_, key)| key),
@@ -238,7 +241,7 @@ impl<'a> Asked<'a> {
     }
 }
 
-impl Answered<'_> {
+impl DescribedAnswer<'_> {
     fn decode(bytes: &[u8]) -> Option<Self> {
         if let Some(Implied { removed, kept }) = Implied::of(bytes) {
             return Some(Self::StoreCall {

@@ -20,7 +20,7 @@ fn account(operations: &[u8], result: &[u8]) -> Account {
 }
 
 fn call(application: &str, json: &str) -> Vec<u8> {
-    applications::Request { kind: Kind::Call, application, json }.encode()
+    applications::Request { kind: RequestKind::Call, application, json }.encode()
 }
 
 fn transaction(operation: Operation, result: OperationResult) -> [Vec<u8>; 2] {

@@ -21,34 +21,35 @@ const NEW_LEADER: Duration = Duration::from_secs(4);
 /// A module may cross the slow link once for each replica, and its leader may be replaced for that.
 const MODULE_TRANSFER: Duration = Duration::from_secs(8);
 
-static STEPS: [Step; 15] = [
-    Step::new("restarts its replica", replicas::restart, NEW_LEADER),
-    Step::new("is given the lead", replicas::take_lead, NEW_LEADER)
+static STEPS: [OperatorStep; 15] = [
+    OperatorStep::new("restarts its replica", replicas::restart, NEW_LEADER),
+    OperatorStep::new("is given the lead", replicas::take_lead, NEW_LEADER)
         .when(|world, index| replicas::leader(world).is_some_and(|it| it != index)),
-    Step::new("kills its replica", replicas::kill, NEW_LEADER),
-    Step::new("loses its disk", replicas::lose_disk, NEW_LEADER).when(replicas::may_lose_ledger),
-    Step::new("and another member lose their disks", replicas::lose_two_disks, NEW_LEADER)
-        .when(|world, _| world.faults.replicas_may_lie()),
-    Step::new("restores a snapshot", replicas::restore_snapshot, NEW_LEADER)
+    OperatorStep::new("kills its replica", replicas::kill, NEW_LEADER),
+    OperatorStep::new("loses its disk", replicas::lose_disk, NEW_LEADER)
         .when(replicas::may_lose_ledger),
-    Step::new("rotates its replica's key", members::rotate_key, NEW_LEADER)
+    OperatorStep::new("and another member lose their disks", replicas::lose_two_disks, NEW_LEADER)
+        .when(|world, _| world.faults.replicas_may_lie()),
+    OperatorStep::new("restores a snapshot", replicas::restore_snapshot, NEW_LEADER)
+        .when(replicas::may_lose_ledger),
+    OperatorStep::new("rotates its replica's key", members::rotate_key, NEW_LEADER)
         .when(|world, index| !world.members[index].has_rotated),
-    Step::new("has a member admitted", members::admit, NEW_LEADER)
+    OperatorStep::new("has a member admitted", members::admit, NEW_LEADER)
         .when(|world, _| world.members.len() == NEWCOMER),
-    Step::new("has a member expelled", members::expel, NEW_LEADER)
+    OperatorStep::new("has a member expelled", members::expel, NEW_LEADER)
         .when(|world, index| world.members.len() > NEWCOMER && is_founder(world, index)),
-    Step::new("kills its gateway", clients::kill_gateway, NOTHING).when(is_founder),
-    Step::new("revokes a client", clients::revoke, NOTHING).when(is_founder),
-    Step::new("changes recipients", clients::change_recipients, NOTHING)
+    OperatorStep::new("kills its gateway", clients::kill_gateway, NOTHING).when(is_founder),
+    OperatorStep::new("revokes a client", clients::revoke, NOTHING).when(is_founder),
+    OperatorStep::new("changes recipients", clients::change_recipients, NOTHING)
         .when(|world, index| world.seals.keys().any(|seal| seal.owner == index)),
-    Step::new("has the invoices configured", settings::configure, NOTHING),
-    Step::new("has the invoices upgraded", settings::upgrade, MODULE_TRANSFER)
+    OperatorStep::new("has the invoices configured", settings::configure, NOTHING),
+    OperatorStep::new("has the invoices upgraded", settings::upgrade, MODULE_TRANSFER)
         .when(|world, _| !world.is_upgraded),
-    Step::new("has a limit changed", settings::change_limit, NEW_LEADER),
+    OperatorStep::new("has a limit changed", settings::change_limit, NEW_LEADER),
 ];
 
 /// A procedure of the manual. Its functions get the index of the member that takes it.
-struct Step {
+struct OperatorStep {
     text: &'static str,
     take: fn(&mut World, usize),
     /// How much longer than usual a request may take meanwhile.
@@ -59,7 +60,7 @@ struct Step {
 /// Chooses the steps in rounds, each of which has every possible step once, so that a short siege repeats none.
 #[derive(Default)]
 pub(super) struct Schedule {
-    left: Vec<&'static Step>,
+    left: Vec<&'static OperatorStep>,
 }
 
 impl Schedule {
@@ -88,7 +89,7 @@ impl Schedule {
     }
 }
 
-impl Step {
+impl OperatorStep {
     const fn new(text: &'static str, take: fn(&mut World, usize), explains: Duration) -> Self {
         Self { text, take, explains, is_possible: |_, _| true }
     }

@@ -160,7 +160,7 @@ pub(super) fn conditions(comparison: &Comparison) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::super::fixture::comparison;
-    use super::super::result::Turn;
+    use super::super::result::SideRound;
     use super::*;
 
     #[test]
@@ -194,7 +194,7 @@ mod tests {
         let mut comparison = comparison();
         comparison.sides.extend_from_within(..);
         let again = comparison.turns.clone().into_iter();
-        comparison.turns.extend(again.map(|turn| Turn { side: turn.side + 3, ..turn }));
+        comparison.turns.extend(again.map(|turn| SideRound { side: turn.side + 3, ..turn }));
         let page = html(&comparison);
         let drawings: Vec<&str> =
             page.split("<svg ").skip(1).filter_map(|rest| rest.split("</svg>").next()).collect();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::super::result::{Comparison, Step, Turn};
+use super::super::result::{Comparison, LoadStep, SideRound};
 use super::listed;
 use crate::cli::bench::runner::chart::{Axis, Chart, SIDES, bars};
 use crate::cli::bench::runner::curve::{Point, curve};
@@ -28,7 +28,7 @@ pub(super) fn all(comparison: &Comparison) -> Vec<Plot> {
 }
 
 /// Maps the turns of each side.
-fn by_side<'a, T>(comparison: &'a Comparison, map: impl Fn(Vec<&'a Turn>) -> T) -> Vec<T> {
+fn by_side<'a, T>(comparison: &'a Comparison, map: impl Fn(Vec<&'a SideRound>) -> T) -> Vec<T> {
     (0..comparison.sides.len()).map(|side| map(comparison.turns_of(side).collect())).collect()
 }
 
@@ -48,13 +48,14 @@ pub(in super::super) fn latency_file(comparison: &Comparison) -> Option<String> 
 
 /// Latency against throughput.
 fn latency_chart(comparison: &Comparison) -> Option<Chart> {
-    let point = |&Step { clients, ops_per_second, p50_ms, p99_ms, .. }: &Step| Point {
+    let point = |&LoadStep { clients, ops_per_second, p50_ms, p99_ms, .. }: &LoadStep| Point {
         clients,
         ops_per_second,
         p50_ms,
         p99_ms,
     };
-    let runs = |turns: Vec<&Turn>| turns.iter().flat_map(|turn| &turn.steps).map(point).collect();
+    let runs =
+        |turns: Vec<&SideRound>| turns.iter().flat_map(|turn| &turn.steps).map(point).collect();
     curve(&by_side(comparison, runs))
 }
 
