@@ -5,7 +5,7 @@
 
 use crate::error::{ArchiveError, Cause};
 use crate::layout::{self, MARKER};
-use crate::reading::{Archive, ListedObject};
+use crate::reader::{Archive, ListedObject};
 use conclave_config::bounded;
 use conclave_config::files::{directory_of, write_whole};
 use conclave_crypto::digest::{Digest, digest};

@@ -2,7 +2,7 @@
 
 use crate::error::{ArchiveError, Cause};
 use crate::layout::folder_start;
-use crate::reading::Archive;
+use crate::reader::Archive;
 use crate::segment::ProvenSegment;
 use conclave_ledger::blocks::StoredBlock;
 use conclave_ledger::past::{Changed, changes_in};

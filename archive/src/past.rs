@@ -2,7 +2,7 @@
 
 use crate::error::{ArchiveError, Cause};
 use crate::origins::SpooledRows;
-use crate::reading::{Archive, ListedObject};
+use crate::reader::{Archive, ListedObject};
 use crate::states::ReplayBlock;
 use conclave_crypto::Digest;
 use conclave_ledger::past::{Changed, Latest};

@@ -1,6 +1,6 @@
 //! Makes the receipt of an archived request.
 
-use crate::reading::Archive;
+use crate::reader::Archive;
 use crate::segment::{ProvenSegment, top_above};
 use conclave_protocol::message::results_tree;
 use conclave_protocol::receipt::{AnyReceipt, CertifiedReceipt, Receipt};

@@ -1,7 +1,7 @@
 //! The way to the state after any archived block: a snapshot below it, and the blocks from there on.
 
 use crate::error::{ArchiveError, Cause};
-use crate::reading::{Archive, ListedObject};
+use crate::reader::{Archive, ListedObject};
 use crate::segment::ProvenSegment;
 use conclave_ledger::blocks::StoredBlock;
 use conclave_protocol::message::{BlockHeader, CheckpointCertificate, EpochEnd};

@@ -3,7 +3,7 @@
 use crate::error::{ArchiveError, Cause};
 use crate::layout::{self, folder_start};
 use crate::memory::{CheckedBounds, LAST_CHECK, Memory, first_snapshot};
-use crate::reading::{Archive, ListedObject};
+use crate::reader::{Archive, ListedObject};
 use conclave_crypto::digest::{Digest, Hasher};
 use conclave_ledger::snapshot_file;
 use conclave_protocol::membership::Genesis;

@@ -3,7 +3,7 @@
 
 mod exposition;
 pub(crate) mod leadership;
-pub(crate) mod order;
+pub(crate) mod operator_order;
 pub(crate) mod rejoin;
 pub(crate) mod snapshot;
 

@@ -1,5 +1,6 @@
 //! The numbers that `/metrics` shows, in the text format of OpenMetrics.
 
+mod agreement;
 mod archive;
 mod disk;
 mod endpoints;
@@ -8,7 +9,6 @@ mod labels;
 mod ordered;
 mod peers;
 mod pruning;
-mod steps;
 
 use crate::journal::JournalMetrics;
 use crate::log;
@@ -30,6 +30,7 @@ use prometheus_client::registry::{Registry, Unit};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use agreement::StepMetrics;
 use archive::ArchiveMetrics;
 pub use disk::DiskMetrics;
 pub use endpoints::EndpointMetrics;
@@ -37,7 +38,6 @@ use governance::GovernanceMetrics;
 use ordered::OrderedBytes;
 pub use peers::PeerMetrics;
 use pruning::PruningMetrics;
-use steps::StepMetrics;
 
 /// Labels of the counters of refused messages.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]

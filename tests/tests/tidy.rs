@@ -25,7 +25,7 @@ const ENGINE_NAMES_ALLOWED: &[&str] = &[
     "consensus/protocol/src/protocols.rs",
     "consensus/protocol/src/quorum.rs",
     "consensus/protocol/src/commit_proof.rs",
-    "consensus/protocol/src/evidence/words.rs",
+    "consensus/protocol/src/evidence/terminology.rs",
     // These read a journal without running its engine.
     "consensus/src/host/journals.rs",
     "consensus/src/host/restoring.rs",

@@ -13,7 +13,7 @@ pub use flush::{Flush, last_request};
 use crate::error::{ArchiveError, Cause};
 use crate::layout::{self, MARKER};
 use crate::marker::Marker;
-use crate::reading::{Archive, ListedObject};
+use crate::reader::{Archive, ListedObject};
 use crate::segment::ProvenSegment;
 use crate::store::{Access, Store};
 use conclave_config::archive::Location;

@@ -7,7 +7,7 @@ use super::Writer;
 use super::draft::SegmentDraft;
 use crate::error::{ArchiveError, Cause};
 use crate::layout::{self, with_checksum};
-use crate::reading::ListedObject;
+use crate::reader::ListedObject;
 use crate::segment::ProvenSegment;
 use conclave_ledger::blocks::StateAt;
 use conclave_ledger::storage::Storage;

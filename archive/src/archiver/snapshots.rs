@@ -3,7 +3,7 @@
 use super::{LOOK, Schedule, Writer};
 use crate::error::{ArchiveError, Cause};
 use crate::layout;
-use crate::reading::{Archive, ListedObject};
+use crate::reader::{Archive, ListedObject};
 use conclave_crypto::Digest;
 use conclave_ledger::snapshot_file::{self, Chunks, SnapshotError, SnapshotWriter};
 use conclave_ledger::storage::Storage;

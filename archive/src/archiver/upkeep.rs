@@ -4,7 +4,7 @@ use super::Writer;
 use super::draft::SegmentDraft;
 use crate::error::{ArchiveError, Cause};
 use crate::layout::{self, folder_start};
-use crate::reading::Archive;
+use crate::reader::Archive;
 use conclave_ledger::storage::Storage;
 use conclave_protocol::types::Sequence;
 

@@ -34,7 +34,7 @@ impl Folder {
         }
         let opened = LocalFileSystem::new_with_prefix(&self.path);
         Ok(opened
-            .map_err(|error| super::words::explain("open the folder", &error))?
+            .map_err(|error| super::error_messages::explain("open the folder", &error))?
             .with_fsync(true))
     }
 

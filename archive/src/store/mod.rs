@@ -3,6 +3,7 @@
 mod bucket;
 mod certificates;
 mod connection;
+mod error_messages;
 mod folder;
 mod large;
 mod profile;
@@ -10,13 +11,13 @@ mod runner;
 mod settings;
 #[cfg(test)]
 mod tests;
-mod words;
 
 pub use runner::StopSignal;
 
 use crate::error::{ArchiveError, Cause};
 use bytes::Bytes;
 use conclave_config::archive::Location;
+use error_messages::Refusal;
 use folder::Folder;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use object_store::path::Path;
@@ -27,7 +28,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
-use words::Refusal;
 
 /// The most objects that are taken from one listing. A folder has at most half as many segments.
 const LISTED_MAX: usize = 1 << 17;
@@ -180,7 +180,7 @@ impl Store {
                 && (self.adopts_checksums(&error)
                     || (is_conflict && self.runner.pause(CONFLICT_PAUSE)));
             if !goes_on {
-                let error = words::explain_creation(&action, &error);
+                let error = error_messages::explain_creation(&action, &error);
                 return Err(error.with_settings(self.settings.clone()));
             }
         }
@@ -259,7 +259,7 @@ impl Store {
     }
 
     fn explain(&self, action: &str, error: &object_store::Error) -> ArchiveError {
-        words::explain(action, error).with_settings(self.settings.clone())
+        error_messages::explain(action, error).with_settings(self.settings.clone())
     }
 }
 

@@ -10,8 +10,8 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use crate::cli::common::{Common, closing};
+use crate::cli::copies::copy_source::{CopySource, Decryption};
 use crate::cli::copies::destination::Destination;
-use crate::cli::copies::source::{CopySource, Decryption};
 use crate::cli::copies::spool::Spool;
 use crate::cli::import::meter::Meter;
 use crate::cli::output::{Failure, Format, note, print_json, warn};

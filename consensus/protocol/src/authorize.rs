@@ -11,7 +11,7 @@
 //! | put or delete a given key | the key begins with its prefix | [`key`] | the key-value store |
 //! | delete a range | all keys that can lie in it begin with its prefix | | `Call::check`, which knows ranges |
 //! | write under an application's prefix | never | | `ledger/src/applications/guard.rs` |
-//! | call an application | it is not a reader | | `ledger/src/applications/running.rs` |
+//! | call an application | it is not a reader | | `ledger/src/applications/execution.rs` |
 //! | call a given application | it is not limited to others | [`call`] | the executor |
 //! | compact | it may delete the range of all keys | | `Call::check` |
 //! | renew or revoke a lease, or attach a key to it | it is not a reader, and its prefix covers the granter's | [`lease`] | the leases |

@@ -10,17 +10,17 @@
 //!
 //! This crate is internal to Conclave, and changes freely between releases.
 
-mod check;
 mod imports;
 pub mod limits;
 mod meter;
 mod module;
 pub mod price;
 mod renumber;
+mod validation;
 
-pub use check::BadModule;
 pub use module::{LoadError, Module, RuntimeError};
 pub use renumber::with_fixed_versions;
+pub use validation::BadModule;
 
 use conclave_crypto::digest::Digest;
 use sha2::{Digest as _, Sha256};

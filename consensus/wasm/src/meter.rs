@@ -4,8 +4,8 @@
 //! its operators outside inner loops. The counter is a new global, which the module cannot name: its code was validated
 //! without it.
 
-use crate::check::{Outline, parser};
 use crate::price;
+use crate::validation::{Outline, parser};
 use wasm_encoder::{
     BlockType, CodeSection, ConstExpr, Encode as _, ExportKind, ExportSection, GlobalType,
     InstructionSink, RawSection, SectionId, ValType,

@@ -1,9 +1,9 @@
 //! A translated module, and its runs.
 
-use crate::check::{BadModule, check};
 use crate::imports::{Arguments, Host, import, settle};
 use crate::limits;
 use crate::meter::{COUNTER, meter};
+use crate::validation::{BadModule, check};
 use conclave_application::host::{
     self, Environment, Fault, Function, Invocation, Program, Report, Rows, Run, Visitor,
 };

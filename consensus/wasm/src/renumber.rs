@@ -3,7 +3,7 @@
 //! A cluster demands a higher number for each deployment, and a module accepts only its own. So its calls of the import `number`
 //! are led through a new function, which reports the versions that its source expects. That works for every language.
 
-use crate::check::parser;
+use crate::validation::parser;
 use conclave_application::interface::number;
 use wasm_encoder::{
     BlockType, CodeSection, Function, FunctionSection, InstructionSink, RawSection,

@@ -1,6 +1,6 @@
 //! `POST /transfer-leadership`: the operator lets another replica lead.
 
-use super::order::OperatorOrder;
+use super::operator_order::OperatorOrder;
 use super::{CurrentRun, Refused};
 use crate::runtime::NodeState;
 use crate::runtime::leadership::HandOverCause;

@@ -1,6 +1,6 @@
 //! `POST /rejoin`: the operator lets this replica echo the survivors, and asks how far it has come.
 
-use super::order::OperatorOrder;
+use super::operator_order::OperatorOrder;
 use super::{CurrentRun, Refused};
 use axum::Json;
 use axum::extract::State;

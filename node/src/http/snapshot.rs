@@ -2,7 +2,7 @@
 //!
 //! The node writes no file for it. Other threads read the ledger, at the pace at which the operator takes the response.
 
-use super::order::OperatorOrder;
+use super::operator_order::OperatorOrder;
 use super::{CurrentRun, Refused};
 use crate::runtime::snapshot_source::SnapshotStream;
 use axum::body::Body;

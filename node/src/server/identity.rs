@@ -1,6 +1,6 @@
 //! The key and the addresses of a replica, which change between its runs, and the consent with which a run begins.
 
-use super::opening::Ports;
+use super::startup::Ports;
 use super::{Node, NodeError};
 use crate::machine::Machine;
 use crate::runtime::home::{Identity, KnownMembers};

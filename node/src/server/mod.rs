@@ -14,9 +14,9 @@ mod endpoints;
 mod error;
 mod identity;
 mod journal_choice;
-mod opening;
 mod queues;
 mod readiness_log;
+mod startup;
 mod thread;
 mod threads;
 mod wiring;
@@ -40,9 +40,9 @@ use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::retention::Retention;
 use conclave_protocol::types::{ReplicaId, Timestamp};
 use conclave_protocol::version::ClusterVersion;
-use opening::Ports;
 use parking_lot::Mutex;
 use sd_notify::NotifyState;
+use startup::Ports;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -299,7 +299,7 @@ impl Node {
             genesis: self.genesis.clone(),
             seed: rand::random(),
             records,
-            tip: opening::checked_tip(&ledger, &executor)?,
+            tip: startup::checked_tip(&ledger, &executor)?,
             now: wall(),
         };
         let (engine, recovered) = match (start.recover)(recovery) {

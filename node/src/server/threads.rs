@@ -1,8 +1,8 @@
 //! The threads of one run: how they are tied together, started and stopped.
 
 use super::endpoints::{HandleCell, start_clients, start_mesh};
-use super::opening::Ports;
 use super::queues::{Queues, VERIFY_QUOTA};
+use super::startup::Ports;
 use super::thread::Thread;
 use super::wiring::{
     LedgerFacts, background, browse_thread, executor_thread, home_thread, ingress, past_thread,

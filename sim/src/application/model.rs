@@ -4,7 +4,7 @@
 use super::events::{ExpectedEvents, STREAMS, Streams};
 use super::module::Modules;
 use super::{EVENTS, PREFIX, Workload};
-use crate::check::entries::ClientEntries;
+use crate::check::key_roles::ClientEntries;
 use crate::check::store::Broken;
 use conclave_application::host::{
     Code, Environment, Fault, Function, Invocation, Report, Rows, Visitor,

@@ -14,18 +14,18 @@ pub(crate) mod certificates;
 mod charges;
 mod checkpoints;
 pub(crate) mod claims;
+pub(crate) mod client_epochs;
 pub(crate) mod copies;
 mod disputes;
 mod durability;
 pub(crate) mod echoes;
 mod encodings;
-pub(crate) mod entries;
 mod epochs;
 mod exactly_once;
-pub(crate) mod following;
 mod forwards;
 mod governance;
 pub mod keeping;
+pub(crate) mod key_roles;
 mod leaving;
 pub mod liveness;
 mod monotonic;
@@ -40,7 +40,7 @@ pub(crate) mod seals;
 mod seats;
 mod signatures;
 mod stale_reads;
-mod state;
+mod state_equality;
 pub mod store;
 pub(crate) mod subjects;
 mod switches;
@@ -440,7 +440,7 @@ group! {
         durability: durability::Durability,
         checkpoints: checkpoints::CheckpointAgreement,
         monotonic: monotonic::Monotonic,
-        state: state::StateRoots,
+        state: state_equality::StateRoots,
         order: durability::EffectOrder,
         caps: caps::Caps,
         charges: charges::FairCharges,
@@ -475,7 +475,7 @@ group! {
         disputes: disputes::Disputes,
         leaving: leaving::Leaving,
         seats: seats::Seats,
-        following: following::ClientEpochs,
+        following: client_epochs::ClientEpochs,
         forwards: forwards::Forwards,
         bundles: bundles::Bundles,
         rejoins: rejoins::Rejoins,
@@ -493,7 +493,7 @@ group! {
     TendermintChecks {
         locks: tendermint::locks::Locks,
         rounds: tendermint::rounds::Rounds,
-        turns: tendermint::turns::Turns,
+        turns: tendermint::starvation::Turns,
         journal: tendermint::journal::Journaled,
     }
 }

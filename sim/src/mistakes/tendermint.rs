@@ -2,7 +2,7 @@
 
 use super::{FAULTS, Mistake, RunShape, Who, mistake, told, with};
 use crate::check::proofs;
-use crate::check::tendermint::turns;
+use crate::check::tendermint::starvation;
 use crate::plan::{Length, Switch};
 use crate::story::rounds::{PROMPT, THRIFTY};
 use conclave_protocol::protocols::EngineKind;
@@ -64,13 +64,13 @@ pub(super) const ALL: &[Mistake] = &[
     mistake(
         "changes-starve-requests",
         "a change may follow a change while requests wait",
-        &[turns::NAME],
+        &[starvation::NAME],
         &[NEIGHBOURS],
     ),
     mistake(
         "rejoin-out-of-turn",
         "liars may end each epoch before a correct replica orders what waits",
-        &[turns::NAME],
+        &[starvation::NAME],
         &[NEIGHBOURS],
     ),
     mistake(

@@ -3,7 +3,7 @@
 use super::authority::MODULE;
 use super::members::QUIET;
 use super::{Mistake, RunShape, SEED, Who, mistake};
-use crate::check::{claims, following, proofs, store};
+use crate::check::{claims, client_epochs, proofs, store};
 use crate::client::witnesses;
 use crate::plan::{Length, StoryChoice, Switch};
 use crate::world::browsing;
@@ -116,7 +116,7 @@ pub(super) const ALL: &[Mistake] = &[
     mistake(
         "members-of-a-link-unchecked",
         "the end of an epoch may name any next members",
-        &[following::NAME, browsing::NAME],
+        &[client_epochs::NAME, browsing::NAME],
         &[PBFT],
     ),
     mistake(

@@ -8,6 +8,7 @@
 mod application;
 mod archive;
 mod candidacy;
+pub(crate) mod effect_order;
 pub(crate) mod effects;
 pub(crate) mod feeds;
 pub mod home;
@@ -16,7 +17,6 @@ pub(crate) mod ledger;
 mod links;
 mod membership;
 mod miscomputing;
-pub(crate) mod order;
 mod pruning;
 mod restore;
 mod traitor;
@@ -27,10 +27,10 @@ use super::check::Fact;
 use super::engine::{Recovery, Simulated, StartError};
 use super::fabric::{Event, Fabric, Wake};
 use crate::disk::{JournalDisk, LedgerDisk};
+use crate::node::effect_order::{CountedEngine, SharedCounts};
 use crate::node::feeds::Feeds;
 use crate::node::home::{Home, OperatorStanding};
 use crate::node::links::PeerLinks;
-use crate::node::order::{CountedEngine, SharedCounts};
 use crate::node::transfer::transfer_of;
 use conclave_consensus::host::{
     BackgroundHost, BackgroundTask, Debts, EvidenceKeeper, IngressHost, LedgerHost, LedgerNews,

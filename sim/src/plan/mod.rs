@@ -12,7 +12,6 @@ mod faults;
 mod features;
 mod hand_overs;
 mod independence;
-mod kind;
 pub mod long;
 pub mod lost_journals;
 pub mod members;
@@ -20,6 +19,7 @@ mod options;
 mod pruning;
 pub mod rare;
 mod rounds;
+mod run_kind;
 pub mod short;
 pub mod slow_links;
 pub(crate) mod stability;
@@ -28,8 +28,8 @@ mod swarm;
 pub mod unequal;
 
 pub use features::Feature;
-pub use kind::RunKind;
 pub use options::{Attackers, Length, Options, StoryChoice, Switch, Unequal, protocol_arguments};
+pub use run_kind::RunKind;
 
 use self::everyday::Everyday;
 use self::faults::{FaultPicker, weather};

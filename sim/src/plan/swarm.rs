@@ -9,8 +9,8 @@ use super::features::Feature::{
     NativeApplication, Pruning, Seals, SlowLinks, Splicer, Story, Unequal,
 };
 use super::features::story_allows;
-use super::kind::{OTHERS, PERIOD};
 use super::options::Length;
+use super::run_kind::{OTHERS, PERIOD};
 use super::{Attackers, Options, StoryChoice, Switch};
 use crate::adversary::{self, splicer};
 use crate::application::Workload;

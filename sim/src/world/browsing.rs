@@ -4,7 +4,7 @@
 //!
 //! A visit takes no time and has a generator of its own, so it changes no run.
 
-use super::proving::Prover;
+use super::proof_queries::Prover;
 use super::tampering::Tamperer;
 use crate::adversary::history_forgers;
 use crate::check::{Fact, Roles};

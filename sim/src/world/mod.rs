@@ -10,7 +10,7 @@ pub mod collusion;
 pub(crate) mod lost_journals;
 mod members;
 pub(crate) mod past;
-mod proving;
+mod proof_queries;
 mod quiet;
 pub(crate) mod seals;
 pub(crate) mod slow_links;

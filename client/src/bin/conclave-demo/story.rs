@@ -12,8 +12,8 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use super::narration::DemoStage;
 use super::slides;
-use super::stage::DemoStage;
 use super::traffic::Traffic;
 
 /// The organizations, each of which runs a replica.

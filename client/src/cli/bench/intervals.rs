@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 use super::load::Load;
-use super::progress::LoadProgress;
+use super::load_progress::LoadProgress;
 use super::recorder::Window;
 use super::usage::UsageSample;
 

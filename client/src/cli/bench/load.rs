@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::history::History;
-use super::progress::LoadProgress;
+use super::load_progress::LoadProgress;
 use super::recorder::{Recorder, TxnOutcome, Window};
 use super::schedule::{Schedule, pace_while};
 use super::workload::Workload;

@@ -6,7 +6,7 @@ pub(crate) mod closed_prefixes;
 pub(crate) mod disclosing;
 mod failure_kind;
 pub(crate) mod json_input;
-pub(crate) mod listening;
+pub(crate) mod listen_address;
 pub(crate) mod observer;
 pub(crate) mod receipt_file;
 pub(crate) mod sealed_for;

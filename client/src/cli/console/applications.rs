@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-use super::calling;
+use super::call_form;
 use super::site::{Reply, Site};
 use crate::cli::common::sealed_values::with_inputs_opened;
 use crate::cli::deployments::deployment_json;
@@ -24,11 +24,11 @@ const EVENTS_SHOWN: u32 = 20;
 pub(super) fn routes() -> Router<Site> {
     Router::new()
         .route("/applications", post(applications))
-        .route("/applications/forms", post(calling::forms))
-        .route("/applications/query", post(calling::query))
-        .route("/applications/prepare", post(calling::prepare))
-        .route("/applications/send", post(calling::send))
-        .route("/applications/lookup", post(calling::look_up))
+        .route("/applications/forms", post(call_form::forms))
+        .route("/applications/query", post(call_form::query))
+        .route("/applications/prepare", post(call_form::prepare))
+        .route("/applications/send", post(call_form::send))
+        .route("/applications/lookup", post(call_form::look_up))
 }
 
 #[derive(Deserialize)]

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 use super::site::{Owner, Reply, Site};
 use crate::cli::governance::any_proposal::AnyProposal;
-use crate::cli::governance::{ask, configuring, report, vote};
+use crate::cli::governance::{ask, configuring, proposal_report, vote};
 use crate::cli::output::Failure;
 
 /// The most closed proposals that the page lists.
@@ -58,20 +58,21 @@ async fn members(State(site): State<Site>) -> Reply {
     let extended =
         ask::extended_proposals_as(client.consistency_of_inquiries(), client, &overview).await?;
     let open = AnyProposal::all(&overview, &extended).map(|it| proposal(client, &overview, it));
-    let configurations = extended.closed.iter().map(|it| (it.at, json!(report::closed(it))));
+    let configurations =
+        extended.closed.iter().map(|it| (it.at, json!(proposal_report::closed(it))));
     let mut closed =
         Vec::from_iter(state.closed.iter().map(|it| (it.at, closed(it))).chain(configurations));
     closed.sort_by_key(|(at, _)| *at);
     let closed = closed.into_iter().rev().take(CLOSED_MAX).map(|(_, it)| it);
     Ok(Json(json!({
-        "quorum": report::sizes(client.genesis(), &overview).quorum(),
+        "quorum": proposal_report::sizes(client.genesis(), &overview).quorum(),
         "owner": key,
         "organizations": organizations.collect::<Vec<_>>(),
         "replicas": voters.chain(learners).collect::<Vec<_>>(),
         "clients": clients.iter().map(|it| client_row(it, callable.get(&it.entry.key))).collect::<Vec<_>>(),
         "more_clients": more,
         "proposals": open.collect::<Vec<_>>(),
-        "waiting": ([report::waiting(&overview), report::owner_notices(&overview)].into_iter().flatten().collect::<Vec<_>>()),
+        "waiting": ([proposal_report::waiting(&overview), proposal_report::owner_notices(&overview)].into_iter().flatten().collect::<Vec<_>>()),
         "closed": closed.collect::<Vec<_>>(),
     })))
 }
@@ -108,7 +109,7 @@ async fn approve(State(site): State<Site>, Json(Approval { id, sha256 }): Json<A
                 "the application takes over rows; vote with `conclave approve`, which shows them",
             ));
         }
-        let shown = report::open(client.genesis(), &overview, found).warnings;
+        let shown = proposal_report::open(client.genesis(), &overview, found).warnings;
         if let Some(warning) = vote.warnings.iter().find(|it| !shown.contains(it)) {
             return Err(Failure::invalid(format!(
                 "{warning}; to vote all the same, use `conclave approve`"
@@ -120,7 +121,7 @@ async fn approve(State(site): State<Site>, Json(Approval { id, sha256 }): Json<A
 }
 
 fn proposal(client: &Client, overview: &Overview, proposal: AnyProposal<'_>) -> Value {
-    let mut described = json!(report::open(client.genesis(), overview, proposal));
+    let mut described = json!(proposal_report::open(client.genesis(), overview, proposal));
     let AnyProposal::Original(proposal) = proposal else { return described };
     if let Some((join, Seating::Replacing(leaver))) = proposal.motion.admission() {
         described["replacement"] = json!({ "leaver": leaver, "joiner": join.value.organization });
@@ -131,7 +132,7 @@ fn proposal(client: &Client, overview: &Overview, proposal: AnyProposal<'_>) -> 
 }
 
 fn closed(closed: &Closed) -> Value {
-    let mut described = json!(report::closed(closed));
+    let mut described = json!(proposal_report::closed(closed));
     described["deploy"] = deploy(&closed.proposal);
     described
 }

@@ -25,7 +25,7 @@
 
 mod applications;
 mod assets;
-mod calling;
+mod call_form;
 mod calls;
 mod chain;
 pub(in crate::cli) mod demonstration;

@@ -20,8 +20,8 @@ use std::io::{self, Read as _, Seek as _};
 
 use super::grid::{self, Grid};
 use super::site::{Problem, Reply, Site};
+use crate::cli::copies::copy_source::{CopySource, Decryption};
 use crate::cli::copies::provenance::LastWrite;
-use crate::cli::copies::source::{CopySource, Decryption};
 use crate::cli::copies::spool::{Spool, SpoolOptions};
 use crate::cli::past::{Opener, Reader, SelectionLines, When, Zone, spooled};
 

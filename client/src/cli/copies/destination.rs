@@ -9,7 +9,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::source::{CopySource, Decryption};
+use super::copy_source::{CopySource, Decryption};
 use super::spool::{Spool, SpoolOptions};
 use crate::cli::common::run_blocking;
 use crate::cli::output::{Failure, note, warn};

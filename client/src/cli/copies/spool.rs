@@ -14,9 +14,9 @@ use std::fs::File;
 use std::io::{self, BufWriter, Seek as _, Write};
 use std::path::PathBuf;
 
+use super::copy_source::{CopySource, Decryption, Inputs};
 use super::flaw::Flaw;
 use super::provenance::LastWrite;
-use super::source::{CopySource, Decryption, Inputs};
 use crate::cli::common::closed_prefixes::closed_prefixes;
 use crate::cli::common::{run_blocking, sealed_values};
 use crate::cli::import::is_progress;

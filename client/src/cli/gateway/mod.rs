@@ -4,7 +4,7 @@
 mod api;
 mod backend;
 mod cluster_error;
-mod listening;
+mod listeners;
 mod namespace;
 mod refusals;
 mod users;
@@ -24,7 +24,7 @@ use super::common::{Common, STATUS_TIMEOUT, interrupted, run_blocking, runtime};
 use super::output::{Failure, Format, print, print_json};
 use api::Api;
 use backend::Backend;
-use listening::{Bound, Listening};
+use listeners::{Bound, Listening};
 use namespace::Namespace;
 use users::Users;
 

@@ -8,7 +8,7 @@ use conclave_protocol::governance::{EventPrefixes, Motion, Overview};
 use conclave_protocol::version::ClusterVersion;
 use std::collections::BTreeMap;
 
-use super::{ask, report};
+use super::{ask, proposal_report};
 use crate::cli::output::{Failure, warn};
 
 /// The warnings for a motion, unless the cluster would deny it with a reason that misleads.
@@ -39,7 +39,7 @@ pub(super) async fn warn_of_open(client: &Client, overview: &Overview) {
         let effects = of(client, overview, &proposal.motion).await;
         let unknown = |failure| vec![format!("`approve` would fail now: {failure}")];
         for effect in effects.unwrap_or_else(unknown) {
-            warn(&format!("proposal {}: {effect}", report::short(&proposal.id)));
+            warn(&format!("proposal {}: {effect}", proposal_report::short(&proposal.id)));
         }
     }
 }
@@ -60,7 +60,7 @@ pub(super) fn of_configuration(overview: &Overview, motion: &ListedMotion) -> Ve
         .map(|it| {
             format!(
                 "proposal {} is an upgrade with another setup, and {effect}",
-                report::short(&it.id)
+                proposal_report::short(&it.id)
             )
         })
         .collect()

@@ -10,7 +10,7 @@ use conclave_protocol::membership::Genesis;
 use serde_json::{Value, json};
 
 use super::vote::Vote;
-use super::{ask, consequences, report};
+use super::{ask, consequences, proposal_report};
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::{Common, closing};
 use crate::cli::output::{Failure, Format, note, print, print_json, printable, warn};
@@ -200,7 +200,7 @@ fn print_words(
     let (Reply::Voted { proposal, .. } | Reply::Deployed { proposal, .. }) = reply else {
         return print(format!("OK: {subject}\n").as_bytes());
     };
-    let id = report::short(proposal);
+    let id = proposal_report::short(proposal);
     let state = if let Reply::Voted { votes, quorum, .. } = reply {
         if votes >= quorum {
             format!("passed with {votes} of {quorum} required votes")

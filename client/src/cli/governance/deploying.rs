@@ -10,7 +10,7 @@ use conclave_protocol::governance::{Motion, Overview};
 use conclave_protocol::types::ReplicaId;
 use conclave_protocol::version::ClusterVersion;
 
-use super::checks::SILENCE;
+use super::motion_checks::SILENCE;
 use super::taken_over::TakenOver;
 use super::{ask, module_file, rehearsal};
 use crate::cli::output::Failure;

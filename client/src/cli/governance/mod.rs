@@ -2,12 +2,12 @@
 //!
 //! Four modules print nothing, so that a page can use them as the commands do:
 //!
-//! | module     | content                                                                   |
-//! |------------|---------------------------------------------------------------------------|
-//! | [`ask`]    | reads the overview and the clients, and sends a decision                  |
-//! | [`report`] | says what a proposal does, who has voted, and what passed changes wait for |
-//! | [`checks`] | the precautions that execution cannot take: evidence and warnings |
-//! | [`vote`]   | proposes and approves, with these precautions                             |
+//! | module              | content                                                                    |
+//! |---------------------|----------------------------------------------------------------------------|
+//! | [`ask`]             | reads the overview and the clients, and sends a decision                   |
+//! | [`proposal_report`] | says what a proposal does, who has voted, and what passed changes wait for |
+//! | [`motion_checks`]   | the precautions that execution cannot take: evidence and warnings          |
+//! | [`vote`]            | proposes and approves, with these precautions                              |
 //!
 //! `addresses`, `configuring`, `deploying`, `module_file`, `prefixes`, `readiness`, `rehearsal`, `repeated` and
 //! `table_trial` have further precautions. `state_file` reads the keys of a recovery, and each of the others has a command or two.
@@ -17,7 +17,6 @@ pub(super) mod anchor;
 pub(super) mod any_proposal;
 pub(super) mod ask;
 mod callable;
-mod checks;
 pub(super) mod clients;
 pub(super) mod configuring;
 mod consequences;
@@ -28,9 +27,11 @@ mod field_changes;
 pub(super) mod fixture;
 pub(crate) mod members;
 pub(super) mod module_file;
+mod motion_checks;
 mod newcomer;
 mod old_blocks;
 pub(super) mod prefixes;
+pub(super) mod proposal_report;
 pub(super) mod proposals;
 pub(super) mod propose;
 mod readiness;
@@ -38,7 +39,6 @@ pub(super) mod recover;
 mod rehearsal;
 mod repeated;
 pub(super) mod replica;
-pub(super) mod report;
 pub(super) mod sealed;
 pub(super) mod settings;
 mod state_file;

@@ -8,7 +8,7 @@ use conclave_client_lib::text::printable;
 use conclave_config::ExitCode;
 use conclave_protocol::governance::Motion;
 
-use super::checks::SILENCE;
+use super::motion_checks::SILENCE;
 use crate::cli::output::Failure;
 
 /// Refuses the motion's keys unless the replica confirms them. With `force` it returns a warning instead.

@@ -9,7 +9,7 @@ use conclave_protocol::types::{ReplicaId, Sequence};
 use std::collections::BTreeSet;
 use tokio::time::{Instant, sleep};
 
-use super::checks::{self, SILENCE};
+use super::motion_checks::{self, SILENCE};
 use super::readiness::{GRACE, PAUSE};
 use crate::cli::output::Failure;
 
@@ -74,7 +74,7 @@ pub(super) async fn check(
 
 /// The replicas that an open proposal, a waiting successor or a pending change would remove. None of those asks again.
 fn leaving(governance: &Governance) -> BTreeSet<ReplicaId> {
-    let proposed = governance.proposals.iter().filter_map(|it| checks::leaver(&it.motion));
+    let proposed = governance.proposals.iter().filter_map(|it| motion_checks::leaver(&it.motion));
     let replaced = governance.learners.values().filter_map(|it| match it.seating {
         Seating::Replacing(replica) => Some(replica),
         Seating::Voter | Seating::Observer => None,

@@ -14,7 +14,7 @@ use super::any_proposal::AnyProposal;
 use super::decision::{Decision, Request, decide};
 use super::taken_over::RowReader;
 use super::vote::AcceptedRisks;
-use super::{ask, configuring, consequences, module_file, recover, report, vote};
+use super::{ask, configuring, consequences, module_file, proposal_report, recover, vote};
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::{Common, closing};
 use crate::cli::output::{Failure, Format, print, print_json};
@@ -102,7 +102,8 @@ impl Proposals {
         let (deadline, mut pause) = (Instant::now() + client.timeout(), FIRST_PAUSE);
         loop {
             let overview = ask::overview(client).await?;
-            let Some(first) = report::waiting(&overview).into_iter().find(|_| self.wait) else {
+            let Some(first) = proposal_report::waiting(&overview).into_iter().find(|_| self.wait)
+            else {
                 return Ok(overview);
             };
             if Instant::now() >= deadline {
@@ -121,15 +122,17 @@ impl Proposals {
         (overview, extended): (&Overview, &extended::Proposals),
         format: Format,
     ) -> Result<(), Failure> {
-        let open =
-            AnyProposal::all(overview, extended).map(|it| report::open(genesis, overview, it));
-        let closed = overview.governance.closed.iter().map(report::closed);
-        let closed = closed.chain(extended.closed.iter().map(report::closed)).filter(|_| self.all);
+        let open = AnyProposal::all(overview, extended)
+            .map(|it| proposal_report::open(genesis, overview, it));
+        let closed = overview.governance.closed.iter().map(proposal_report::closed);
+        let closed =
+            closed.chain(extended.closed.iter().map(proposal_report::closed)).filter(|_| self.all);
         let (open, mut closed) = (Vec::from_iter(open), Vec::from_iter(closed));
         closed.sort_by(|a, b| a.at.cmp(&b.at));
-        let (waiting, notices) = (report::waiting(overview), report::owner_notices(overview));
+        let (waiting, notices) =
+            (proposal_report::waiting(overview), proposal_report::owner_notices(overview));
         if format == Format::Json {
-            let sizes = report::sizes(genesis, overview);
+            let sizes = proposal_report::sizes(genesis, overview);
             return print_json(&json!({
                 "epoch": overview.epoch,
                 "cluster_version": overview.configuration.version,

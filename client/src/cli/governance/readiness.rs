@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-use super::checks::SILENCE;
+use super::motion_checks::SILENCE;
 use crate::cli::output::Failure;
 
 /// The pause between two looks.

@@ -14,9 +14,9 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use super::decision::{Decision, decide};
-use super::{addresses, ask, checks, readiness, repeated};
+use super::{addresses, ask, motion_checks, readiness, repeated};
 use crate::cli::common::Common;
-use crate::cli::common::listening::serves;
+use crate::cli::common::listen_address::serves;
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::output::{Failure, warn};
 
@@ -106,7 +106,7 @@ impl Replica {
         let voters = &overview.configuration.members;
         let after: Vec<_> =
             voters.iter().map(|it| if it == present { next } else { it }).cloned().collect();
-        let mut warnings = checks::warnings_of_voters(client.genesis(), overview, &after);
+        let mut warnings = motion_checks::warnings_of_voters(client.genesis(), overview, &after);
         if self.force {
             return Ok(warnings);
         }

@@ -13,8 +13,8 @@ use conclave_protocol::version::ClusterVersion;
 
 use super::taken_over::TakenOver;
 use super::{
-    addresses, ask, checks, consequences, deploying, field_changes, module_file, newcomer,
-    old_blocks, prefixes, readiness, rehearsal, repeated, report,
+    addresses, ask, consequences, deploying, field_changes, module_file, motion_checks, newcomer,
+    old_blocks, prefixes, proposal_report, readiness, rehearsal, repeated,
 };
 use crate::cli::common::require_proofs;
 use crate::cli::output::Failure;
@@ -51,7 +51,7 @@ pub(in crate::cli) async fn proposal(
     repeated::refuse(overview, &motion)?;
     let mut warnings = check(client, overview, (&motion, evidence.as_deref()), accepted).await?;
     if let Some(same) = overview.governance.proposals.iter().find(|it| it.motion == motion) {
-        let id = report::short(&same.id);
+        let id = proposal_report::short(&same.id);
         warnings.push(format!("proposal {id} asks for the same already; withdraw one of the two, or they split the votes"));
     } else if repeated::is_in_force(overview, &motion) {
         warnings.push("already done: this proposal changes nothing".to_owned());
@@ -115,7 +115,7 @@ fn proven(
              the other owners"
         )));
     }
-    checks::verify_evidence(client.genesis(), motion, evidence).map(Some)
+    motion_checks::verify_evidence(client.genesis(), motion, evidence).map(Some)
 }
 
 /// Returns the warnings for a motion, unless a risk or missing code forbids it.
@@ -134,7 +134,7 @@ async fn check(
             "a key of `conclave init --owner` needs cluster version 3; until the switch, make one without --owner",
         ));
     }
-    let mut warnings = checks::warnings(client.genesis(), overview, motion);
+    let mut warnings = motion_checks::warnings(client.genesis(), overview, motion);
     if !force {
         warnings.extend(refuse_risks(client, overview, motion, evidence.is_some()).await?);
     }
@@ -183,9 +183,9 @@ async fn refuse_risks(
     }
     prefixes::refuse_overlap(overview, motion)?;
     prefixes::refuse_cut_word(overview, motion)?;
-    let leaver = checks::leaver(motion);
+    let leaver = motion_checks::leaver(motion);
     let mut status = None;
-    if checks::next_voters(overview, motion).is_some() {
+    if motion_checks::next_voters(overview, motion).is_some() {
         let obstacle = |rows: &[_], sizes| readiness::unfit_voter(rows, sizes, leaver);
         status = Some(readiness::require(client, obstacle).await?);
     }

@@ -8,7 +8,7 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Row};
 
 use super::error::Error;
-use crate::cli::copies::source::CopySource;
+use crate::cli::copies::copy_source::CopySource;
 use crate::cli::output::Failure;
 
 pub(super) const SUFFIX: &str = "_mirror";

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use super::error::Error;
 use super::history_table::{HistoryPosition, HistoryTable};
-use crate::cli::copies::source::{CopySource, Decryption};
+use crate::cli::copies::copy_source::{CopySource, Decryption};
 use crate::cli::import::meter::Meter;
 use crate::cli::output::{Failure, note, warn};
 use crate::cli::past::{ChangeLine, Opener, check_complete, full_block_warning};

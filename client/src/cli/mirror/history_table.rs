@@ -8,8 +8,8 @@ use tokio_postgres::types::ToSql;
 use super::claim::{SUFFIX, TableClaim};
 use super::error::Error;
 use super::row::{Row, as_text};
+use crate::cli::copies::copy_source::CopySource;
 use crate::cli::copies::flaw::Flaw;
-use crate::cli::copies::source::CopySource;
 use crate::cli::past::ChangeLine;
 
 const LINK: &str = "conclave_history";

@@ -5,8 +5,8 @@ use conclave_protocol::kv::call::Entry;
 use conclave_records::jsonb;
 use std::borrow::Cow;
 
+use crate::cli::copies::copy_source::Inputs;
 use crate::cli::copies::flaw::Flaw;
-use crate::cli::copies::source::Inputs;
 
 /// The columns of one key. JSON that had to change is also kept as text.
 pub(super) struct Row<'a> {

@@ -11,8 +11,8 @@ use tokio_postgres::types::ToSql;
 use super::claim::{SUFFIX, TableClaim};
 use super::error::Error;
 use super::row::{Row, as_text};
+use crate::cli::copies::copy_source::{CopySource, Decryption};
 use crate::cli::copies::flaw::Flaw;
-use crate::cli::copies::source::{CopySource, Decryption};
 
 /// The condition that a row's key is in the first parameter.
 const HAS_KEY: &str = "key_sha256 = ANY (ARRAY(SELECT sha256(k) FROM unnest($1::bytea[]) k))";

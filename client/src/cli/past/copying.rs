@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 use super::line::{ChangeLine, Opener};
 use super::reader::{Pages, Reader};
+use crate::cli::copies::copy_source::CopySource;
 use crate::cli::copies::destination::Destination;
-use crate::cli::copies::source::CopySource;
 use crate::cli::copies::spool::{Spool, SpoolOptions};
 use crate::cli::import::meter::Meter;
 use crate::cli::output::{Failure, warn};

@@ -13,8 +13,8 @@ use serde_json::{Map, Value, json};
 
 use super::Zone;
 use crate::cli::common::sealed_values;
+use crate::cli::copies::copy_source::{CopySource, Inputs};
 use crate::cli::copies::provenance::LastWrite;
-use crate::cli::copies::source::{CopySource, Inputs};
 use crate::cli::copies::spool::Copied;
 
 /// The characters that a table shows of a value, and of a key or a name.

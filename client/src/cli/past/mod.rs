@@ -16,7 +16,7 @@ use clap::Args;
 use super::common::archive_option::ArchiveOption;
 use super::common::observer::connect_or_observe;
 use super::common::{Common, closing};
-use super::copies::source::{CopySource, Decryption};
+use super::copies::copy_source::{CopySource, Decryption};
 use super::output::{Failure, note, warn};
 
 /// The options that all readings of the past have.

@@ -9,8 +9,8 @@ use conclave_records::Layout;
 use std::path::PathBuf;
 
 use crate::cli::common::Common;
+use crate::cli::copies::copy_source::{CopySource, Decryption};
 use crate::cli::copies::destination::Destination;
-use crate::cli::copies::source::{CopySource, Decryption};
 use crate::cli::output::{Failure, Format, json_line, note, print_json, warn};
 use crate::cli::past::{
     ChangeLine, Opener, PastOptions, Reader, SelectionLines, SpooledText, When, copy,

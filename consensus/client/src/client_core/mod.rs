@@ -4,23 +4,23 @@
 //! [`ClientCore::flush`], and carries out the [`Effect`]s of [`ClientCore::poll`]. Sockets, files, the clock and randomness
 //! stay with the driver. It is therefore the driver that opens a session, when the core [wants one](ClientCore::wants_session).
 //!
-//! | file          | job                                                                     |
-//! |---------------|-------------------------------------------------------------------------|
-//! | `connections` | what each replica can be sent, and where each of its frames belongs     |
-//! | `epochs`      | tells all parts of other members and limits                             |
-//! | `waiting`     | the calls that have no number yet                                       |
-//! | `ordering`    | moves those calls into the session, and answers them                    |
-//! | `reading`     | reads that are not ordered, watches, and the check of continuity        |
-//! | `seals`       | what the replicas have announced of the sealed prefixes                 |
+//! | file              | job                                                                     |
+//! |-------------------|-------------------------------------------------------------------------|
+//! | `connections`     | what each replica can be sent, and where each of its frames belongs     |
+//! | `epochs`          | tells all parts of other members and limits                             |
+//! | `waiting`         | the calls that have no number yet                                       |
+//! | `ordering`        | moves those calls into the session, and answers them                    |
+//! | `unordered_reads` | reads that are not ordered, watches, and the check of continuity        |
+//! | `seals`           | what the replicas have announced of the sealed prefixes                 |
 
 mod connections;
 mod epochs;
 mod interface;
 mod ordering;
-mod reading;
 mod seals;
 #[cfg(test)]
 mod tests;
+mod unordered_reads;
 mod waiting;
 
 pub use interface::{

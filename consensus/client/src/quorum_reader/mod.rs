@@ -3,7 +3,7 @@
 //! A [`QuorumReader`] has no clock and no socket. It sends the reads that have gathered as one
 //! [batch](conclave_protocol::frames::read_batch) to a quorum of the voters. One of them returns the results, the others their digests. A
 //! result is accepted when a quorum has found the same in a state with these voters, at whatever heights. One correct
-//! replica among them had executed every block that was decided before the read began, see `pbft/reading.rs`.
+//! replica among them had executed every block that was decided before the read began, see `pbft/quorum_read.rs`.
 //!
 //! If a replica refuses, differs or is late, the other voters are asked as well. No replica is asked twice: a read that
 //! gets no quorum is handed back to be ordered, because a key that is written all the time may never look the same at a

@@ -4,29 +4,30 @@
 //! Logic that needs only the core is a method of `Core`. Logic that involves the engine is a function that takes the engine, such
 //! as `Core::deliver(engine)`, and calls the engine's `Hooks` for the steps that depend on the protocol.
 //!
-//! | file                      | what                                                                      |
-//! |---------------------------|---------------------------------------------------------------------------|
-//! | `deliver`                 | decided batches, in order, for the ledger                                 |
+//! | file                      | what                                                                            |
+//! |---------------------------|---------------------------------------------------------------------------------|
+//! | `deliver`                 | decided batches, in order, for the ledger                                       |
 //! | `checkpoint`              | OSDI'99 §4.3 CHECKPOINT, stable certificates, the window, when to fetch a state |
-//! | `forks`                   | certified headers at heights that are not checkpoints here                |
-//! | `dispute`                 | CHECKPOINTs of f+1 voters that differ from the own ledger                 |
-//! | `catch_up`, `fetching`    | STATUS, what replicas that are behind are sent and ask for                |
-//! | `fetcher`                 | whom they ask and when; how long arriving bytes delay that                |
-//! | `learned_timeout`         | the time that a leader gets, which grows on slow links                    |
-//! | `early`                   | votes that cannot be counted yet                                          |
-//! | `left_behind`             | a state in place of blocks that the peers have pruned                     |
-//! | `epoch`                   | how an epoch ends and the next begins; Rejoin                             |
-//! | `echo`                    | voting without a journal, after too many were lost                        |
-//! | `switch`                  | consents, and the switch to a higher cluster version                      |
-//! | `reconfiguration`         | pending changes of voters and limits; the configuration of an epoch       |
-//! | `non_voters`              | learners, observers and leavers, which follow without a vote              |
-//! | `probe`                   | after a start: asking peers for this replica's earlier votes              |
-//! | `recovery`, `record`      | restoring the core from journal and ledger; its records                   |
-//! | [`message`], `decode`     | the shared messages, and the checks of all messages' common parts         |
-//! | `progress`                | the state by which decoders refuse messages that are out of date          |
-//! | `accusing`                | evidence of what a peer signed                                            |
+//! | `forks`                   | certified headers at heights that are not checkpoints here                      |
+//! | `dispute`                 | CHECKPOINTs of f+1 voters that differ from the own ledger                       |
+//! | `catch_up`, `batch_fetch` | STATUS, what replicas that are behind are sent and ask for                      |
+//! | `fetcher`                 | whom they ask and when; how long arriving bytes delay that                      |
+//! | `learned_timeout`         | the time that a leader gets, which grows on slow links                          |
+//! | `early`                   | votes that cannot be counted yet                                                |
+//! | `left_behind`             | a state in place of blocks that the peers have pruned                           |
+//! | `epoch`                   | how an epoch ends and the next begins; Rejoin                                   |
+//! | `echo`                    | voting without a journal, after too many were lost                              |
+//! | `switch`                  | consents, and the switch to a higher cluster version                            |
+//! | `reconfiguration`         | pending changes of voters and limits; the configuration of an epoch             |
+//! | `non_voters`              | learners, observers and leavers, which follow without a vote                    |
+//! | `probe`                   | after a start: asking peers for this replica's earlier votes                    |
+//! | `recovery`, `record`      | restoring the core from journal and ledger; its records                         |
+//! | [`message`], `decode`     | the shared messages, and the checks of all messages' common parts               |
+//! | `progress`                | the state by which decoders refuse messages that are out of date                |
+//! | `accusing`                | evidence of what a peer signed                                                  |
 
 pub(crate) mod accusing;
+mod batch_fetch;
 mod catch_up;
 mod checkpoint;
 pub(crate) mod decode;
@@ -36,7 +37,6 @@ mod early;
 mod echo;
 mod epoch;
 mod fetcher;
-mod fetching;
 mod forks;
 mod learned_timeout;
 mod left_behind;

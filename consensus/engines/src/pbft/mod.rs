@@ -15,7 +15,7 @@
 //! | `progress`                   | the state by which decoders refuse messages that are out of date          |
 //! | `vouching`                   | which backups check the clients' signatures in a batch                    |
 //! | `resending`, `bodies`        | §4.6 the votes that replicas that are behind are sent; missing batches    |
-//! | `reading`                    | from which height on this replica replies to a quorum read                |
+//! | `quorum_read`                | from which height on this replica replies to a quorum read                |
 //! | `echo`                       | the survivors' votes, repeated by a replica without its journal           |
 //! | `own_votes`                  | votes of this replica for which its journal does not account              |
 //! | `recovery`, `record`         | restoring this state from journal and ledger; the journal's records       |
@@ -46,7 +46,7 @@ mod new_view;
 mod normal;
 mod own_votes;
 mod progress;
-mod reading;
+mod quorum_read;
 mod record;
 mod recovery;
 mod rejoin_order;

@@ -6,7 +6,7 @@
 
 use super::lost_entries::LogQuery;
 use super::message::{Append, CheckpointDigest, Entry, Message, Position, change_of};
-use super::reading::Reads;
+use super::read_index::Reads;
 use super::rules::{bytes, sends_again, withholds_removal};
 use super::transfer::Transfer;
 use super::{Raft, Role};

@@ -10,12 +10,12 @@
 //! | `false_alarms` | a longer election timeout where links are slow                           |
 //! | `leading`     | §5.3, §5.4.2 what a leader sends to each follower, and what is committed  |
 //! | `following`   | §5.3 what a follower takes from its leader                                |
-//! | `fetching`    | decided entries for a follower whose leader's log lacks them              |
+//! | `entry_fetch` | decided entries for a follower whose leader's log lacks them              |
 //! | `installing`  | §7 the ledger's state for a follower that lacks too many blocks           |
 //! | `proposing`   | requests, batches, handing decided batches to the ledger                  |
 //! | `checkpoint`  | §7 where the log begins; ledgers that differ                              |
 //! | `contradiction`, `lost_entries` | what follows when a replica forgot what it acknowledged  |
-//! | `reading`     | §8 linearizable reads without an entry, and the leader's lease            |
+//! | `read_index`  | §8 linearizable reads without an entry, and the leader's lease            |
 //! | `transfer`    | thesis §3.10 handing leadership over; far leaders                         |
 //! | `changing`    | thesis §4 when a leader orders a change of voters, limits or version      |
 //! | `epochs`      | thesis §4.1 the voters that follow from the log                           |
@@ -55,10 +55,10 @@ mod checkpoint;
 mod consenting;
 mod contradiction;
 mod election;
+mod entry_fetch;
 mod epochs;
 mod false_alarms;
 pub mod family;
-mod fetching;
 mod following;
 mod inspection;
 mod installing;
@@ -69,7 +69,7 @@ mod lost_entries;
 pub mod message;
 mod peers;
 mod proposing;
-mod reading;
+mod read_index;
 mod record;
 mod recovery;
 mod rules;
@@ -78,8 +78,8 @@ mod transfer;
 use self::checkpoint::Checkpoints;
 use self::consenting::Consenting;
 use self::election::{Manner, Random};
+use self::entry_fetch::EntryFetch;
 use self::epochs::Epochs;
-use self::fetching::EntryFetch;
 use self::following::Following;
 use self::log::Log;
 use self::message::{Append, Entry, Message};

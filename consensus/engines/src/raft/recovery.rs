@@ -3,8 +3,8 @@
 use super::checkpoint::Checkpoints;
 use super::consenting::Consenting;
 use super::election::{Manner, Random};
+use super::entry_fetch::EntryFetch;
 use super::epochs::Epochs;
-use super::fetching::EntryFetch;
 use super::following::Following;
 use super::log::Log;
 use super::message::{Entry, Message, Position};

@@ -10,17 +10,17 @@
 //!
 //! `docs/internals/application-rules.md` has the rules and their reasons, and `consensus/tests/governance/applications.rs` their tests.
 
-mod activity;
+mod active_run;
 mod emitting;
+mod execution;
 mod fuel;
 mod guard;
 mod idempotency;
-mod running;
 
-pub use activity::{ActiveRun, Activity};
+pub use active_run::{ActiveRun, Activity};
+pub(crate) use execution::{Program, Site, caller};
 pub(crate) use fuel::BlockFuel;
 pub use fuel::{DEBT_MAX, ORGANIZATION_FUEL_MAX, REPAID_PER_BLOCK};
 pub(crate) use guard::refusal_of_trespass;
 pub use idempotency::IDEMPOTENCY_MS;
 pub(crate) use idempotency::KeyedCall;
-pub(crate) use running::{Program, Site, caller};

@@ -18,12 +18,12 @@
 //! switches the cluster has a header without changes, for the first revision.
 
 mod log;
-mod reading;
+mod reader;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use log::Log;
-pub use reading::{BlockChanges, ReadError, next, oldest};
+pub use reader::{BlockChanges, ReadError, next, oldest};
 
 use crate::rows::damaged;
 use crate::storage::TableReader;

@@ -26,12 +26,10 @@ mod disputes;
 #[cfg(test)]
 mod epoch_tests;
 mod extended;
-mod fetching;
 mod governing;
 mod leases;
 mod migration;
 mod open;
-mod reading;
 mod rebuild;
 #[cfg(test)]
 mod rebuild_tests;
@@ -40,9 +38,11 @@ mod replay;
 mod sealing;
 mod stable;
 mod staged;
+mod state_fetch;
 mod store_motions;
 #[cfg(test)]
 mod tests;
+mod tip_reads;
 
 use crate::applications::{Activity, BlockFuel};
 use crate::blocks::{
@@ -82,7 +82,7 @@ use conclave_protocol::table::{StorageError, Table};
 use conclave_protocol::types::{ReplicaId, RequestPosition, Sequence, Timestamp};
 use conclave_protocol::version::Consent;
 use conclave_protocol::{tagged, wire};
-use fetching::ExecutorFetch;
+use state_fetch::ExecutorFetch;
 use std::cell::OnceCell;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

@@ -40,9 +40,9 @@ mod governed;
 mod modules;
 mod owners;
 mod proposals;
+mod reconfiguration;
 mod replicas;
 mod seals;
-mod steps;
 
 use crate::state_machine::StateView;
 use crate::storage::{Entry, Storage, TableReader};

@@ -1,7 +1,7 @@
 //! The life of a replica: admission as a learner, promotion, new keys and addresses, and removal.
 
 use super::governed::{Update, check_join, check_plain_join, check_text};
-use super::steps::StepRules;
+use super::reconfiguration::StepRules;
 use conclave_crypto::keys::PublicKey;
 use conclave_crypto::signature::Signed;
 use conclave_crypto::{mistake, reached};

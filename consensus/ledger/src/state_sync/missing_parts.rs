@@ -1,10 +1,10 @@
 //! Fetching a state: finding out which parts are missing, and staging the parts that were checked.
 
-use super::check::Blame;
 use super::in_flight::{FLIGHTS_MAX, Peer, PendingRequest};
 use super::key_order::KeyOrder;
 use super::message::{TransferMessage, WANTS_MAX};
 use super::received::Received;
+use super::reply_checks::Blame;
 use super::response_timeout::ResponseTimeout;
 use super::task::{Along, MissingPart, MissingValues, SyncTask};
 use crate::staging::own_state::{LocalNode, LocalState};

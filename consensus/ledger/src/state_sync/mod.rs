@@ -9,7 +9,7 @@
 //! | `proven_epochs` | the ends of the epochs before that state, which say whose signatures certify it |
 //! | `missing_parts`, `key_order` | [`StateSync`] finds out which parts of that state are missing |
 //! | `peer_choice`, `in_flight`, `request` | which peer is asked for them, and which requests wait for a reply |
-//! | `replies`, `check` | checking and staging the parts that peers send |
+//! | `replies`, `reply_checks` | checking and staging the parts that peers send |
 //! | `older_blocks` | [`OlderBlocks`], the blocks below a transferred state |
 //!
 //! An engine decides by its `StateTransferPolicy` when it asks for a state, and the executor installs it by a [`Swap`].
@@ -25,7 +25,6 @@
 //! Before a transfer begins, the caller updates its own trie to its tables. It executes nothing while the transfer
 //! runs, and writes [`Swap`]'s batches in order.
 
-mod check;
 mod fetch_lifecycle;
 mod in_flight;
 mod key_order;
@@ -39,6 +38,7 @@ mod pins;
 pub mod proven_epochs;
 mod received;
 mod replies;
+mod reply_checks;
 mod request;
 mod response_timeout;
 mod serve_bulk;
@@ -49,7 +49,6 @@ mod task;
 #[cfg(test)]
 mod tests;
 
-pub use check::Blame;
 pub use fetch_lifecycle::{FetchAction, Fetched, StateFetch};
 pub use message::{
     BLOCKS_MAX, Item, PART_BYTES_MAX, ROWS_MAX, RowWant, TRANSFER_BYTES_MAX, TransferMessage,
@@ -58,6 +57,7 @@ pub use message::{
 pub use missing_parts::{StateSync, SyncAction, SyncProgress};
 pub use older_blocks::{OlderAnswer, OlderBlocks};
 pub use pins::{PIN_MS_MAX, Pins};
+pub use reply_checks::Blame;
 pub use serve_parts::{serve, serve_blocks};
 pub use server::Serving;
 pub use target_search::TargetSearch;

@@ -1,7 +1,7 @@
 //! One shape for the contents of all replies that carry state.
 
-use super::check::{Blame, check, check_row};
 use super::message::Item;
+use super::reply_checks::{Blame, check, check_row};
 use super::task::MissingPart;
 use conclave_protocol::state_trie::Node;
 use serde_bytes::ByteBuf;

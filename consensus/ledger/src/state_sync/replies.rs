@@ -1,9 +1,9 @@
 //! Taking in a peer's reply: staging the parts that are proven, and blaming the peer for any other.
 
-use super::check::{Blame, check_node};
 use super::message::Item;
 use super::missing_parts::{StateSync, SyncAction};
 use super::received::Received;
+use super::reply_checks::{Blame, check_node};
 use super::task::{MissingPart, SyncTask};
 use crate::staging::own_state::LocalState;
 use crate::staging::table::staged_value_key;

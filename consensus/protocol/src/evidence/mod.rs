@@ -24,10 +24,10 @@
 mod fault;
 mod file;
 mod fork;
+mod terminology;
 #[cfg(test)]
 mod tests;
 mod verdict;
-mod words;
 
 pub use self::file::{EVIDENCE_BYTES_MAX, EvidenceFile, ProvenEvidence};
 pub use self::verdict::EvidenceVerdict;

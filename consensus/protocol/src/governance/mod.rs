@@ -18,6 +18,7 @@
 //! This module has the types, whose `Display` says them in words. The `registry` holds the state and executes the operations.
 
 mod denial;
+mod descriptions;
 pub mod event_prefixes;
 pub mod extended;
 pub mod in_force;
@@ -28,7 +29,6 @@ mod seal_checks;
 pub mod seals;
 mod state;
 pub mod takeover;
-mod words;
 
 pub use denial::Denial;
 pub use event_prefixes::EventPrefixes;

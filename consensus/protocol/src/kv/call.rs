@@ -15,11 +15,11 @@
 //!
 //! [`CALL`]: crate::tagged::CALL
 
-mod check;
 mod compare;
 mod decode;
 mod implied;
 mod range;
+mod static_checks;
 
 use crate::outcome::Refusal;
 use crate::{tagged, wire};

@@ -1,6 +1,6 @@
 //! Replies to clients' queries from a ledger, on any thread.
 
-mod proving;
+mod proof_replies;
 #[cfg(test)]
 mod tests;
 

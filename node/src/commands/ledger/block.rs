@@ -1,6 +1,6 @@
 //! `ledger show` and `ledger export`: blocks in a form to be read and processed.
 
-use super::extended::Ledger;
+use super::journal_tail::Ledger;
 use super::{Home, Output, applications, calls, governance, height, print, unreadable};
 use crate::commands::{CommandError, incomplete, tell};
 use conclave_config::{ExitCode, date};

@@ -1,6 +1,6 @@
 //! `ledger diff`: the first block or key in which two ledgers of one cluster differ.
 
-use super::extended::{Extension, Ledger};
+use super::journal_tail::{Extension, Ledger};
 use super::{Home, Output, exit_code, fork, height, print, unreadable};
 use crate::commands::{ACCEPT_INCOMPLETE, CommandError, tell};
 use conclave_config::ExitCode;

@@ -1,6 +1,6 @@
 //! `ledger diff --evidence`: the evidence against the replicas that voted for both branches of a fork.
 
-use super::extended::Ledger;
+use super::journal_tail::Ledger;
 use super::{Home, unreadable};
 use crate::commands::{CommandError, unwritable};
 use conclave_config::Attribution;

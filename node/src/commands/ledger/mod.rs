@@ -10,20 +10,20 @@ pub(super) mod decisions;
 mod diff;
 mod doubt;
 mod export_line;
-mod extended;
 mod fork;
 mod governance;
+mod journal_tail;
+mod live_ledger;
 mod past;
 mod rebuild;
-mod running;
 pub(super) mod scratch;
 pub(super) mod start;
-mod state;
+mod state_export;
 mod verify;
 
 pub(super) use doubt::Doubt;
-pub(super) use extended::Extension;
-pub(super) use state::{StateCounts, seal_lines, write_state};
+pub(super) use journal_tail::Extension;
+pub(super) use state_export::{StateCounts, seal_lines, write_state};
 pub(super) use verify::fault_of;
 
 use super::CommandError;
@@ -191,7 +191,7 @@ pub fn run_to(args: LedgerArgs, out: &mut impl Write) -> Result<ExitCode, Comman
             let ledger =
                 if accept_incomplete { home.decided_ledger() } else { home.certain_ledger(to) }?;
             if state {
-                state::export(&home, &ledger, to, out)
+                state_export::export(&home, &ledger, to, out)
             } else {
                 block::export(&home, &ledger, from.map(Sequence), to, accept_incomplete, out)
             }

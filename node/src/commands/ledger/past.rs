@@ -1,6 +1,6 @@
 //! The state after an earlier block, such as the last one before a fork.
 
-use super::extended::Ledger;
+use super::journal_tail::Ledger;
 use super::{Home, height, scratch, unreadable};
 use crate::commands::CommandError;
 use crate::machine;

@@ -1,8 +1,8 @@
 //! `ledger verify`: checks everything in a ledger against what the genesis proves.
 
-use super::extended::Reach;
+use super::journal_tail::Reach;
 use super::start::StartingState;
-use super::state::AWAITS_CERTIFIED_STATE;
+use super::state_export::AWAITS_CERTIFIED_STATE;
 use super::{Doubt, Home, Output, exit_code, height, in_use, print, scratch};
 use crate::commands::{ACCEPT_INCOMPLETE, CommandError, tell};
 use crate::journal;

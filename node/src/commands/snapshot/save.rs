@@ -4,7 +4,7 @@ use super::{Facts, describe};
 use crate::commands::ledger::{Extension, Home, unreadable};
 use crate::commands::snapshot_input::{BUFFER_BYTES, fault, progress_bar, secret};
 use crate::commands::{CommandError, create_output, incomplete, own_replica, unwritable};
-use crate::http::order::OperatorOrder;
+use crate::http::operator_order::OperatorOrder;
 use crate::http::snapshot::{DECIDED_HEADER, PATH, READY_HEADER, Request, STALL_MAX};
 use crate::new_file::NewFile;
 use crate::storage::{Kind, Layered, holder};

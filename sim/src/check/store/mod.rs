@@ -18,7 +18,7 @@ pub use watches::Watcher;
 use self::calls::Caller;
 use self::model::Model;
 use self::rights::Rights;
-use super::entries::ClientEntries;
+use super::key_roles::ClientEntries;
 use super::{Fact, Roles};
 use crate::structure::decode;
 use conclave_crypto::digest::Digest;

@@ -4,7 +4,7 @@
 pub(super) mod journal;
 pub(super) mod locks;
 pub(super) mod rounds;
-pub(crate) mod turns;
+pub(crate) mod starvation;
 
 use super::Roles;
 

@@ -1,7 +1,7 @@
 //! `conclave sealed`: prefixes whose values only chosen organizations can read.
 
-mod change;
 mod continuing;
+mod generations;
 mod inputs;
 mod list;
 mod partners;
@@ -23,7 +23,7 @@ use std::path::{Path, PathBuf};
 use super::ask;
 use crate::cli::common::{Common, closing};
 use crate::cli::output::{Failure, Format, note, print, print_json, warn};
-use change::{Add, Create, Remove, Renew};
+use generations::{Add, Create, Remove, Renew};
 pub(in crate::cli) use inputs::wrap_as_json;
 
 /// Arguments of `sealed`.

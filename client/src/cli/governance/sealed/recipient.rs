@@ -8,7 +8,7 @@ use conclave_protocol::version::ClusterVersion;
 use serde_json::json;
 use std::collections::BTreeMap;
 
-use super::change::{Renew, Renewal};
+use super::generations::{Renew, Renewal};
 use super::list::{named, recipient_json};
 use crate::cli::common::Common;
 use crate::cli::governance::ask;

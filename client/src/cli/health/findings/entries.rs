@@ -6,7 +6,7 @@ use conclave_protocol::governance::{Overview, Seating};
 use std::collections::BTreeMap;
 
 use super::{Finding, Severity, name, names, words};
-use crate::cli::common::listening::serves;
+use crate::cli::common::listen_address::serves;
 
 /// All differences. `rows` are those of voters, learners and observers.
 pub(crate) fn differences(rows: &[&ReplicaStatus], overview: Option<&Overview>) -> Vec<Finding> {

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use super::{Get, START_JSON, without_value};
 use crate::cli::common::{Common, found_json, write_value};
-use crate::cli::copies::source::{CopySource, Decryption};
+use crate::cli::copies::copy_source::{CopySource, Decryption};
 use crate::cli::output::{Failure, Format, json_line};
 use crate::cli::past::{ChangeLine, Opener, Reader, SelectionLines, SpooledText, When};
 

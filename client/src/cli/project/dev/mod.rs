@@ -4,7 +4,7 @@ mod clock;
 mod deployer;
 mod feed;
 mod partners;
-mod source;
+mod project_source;
 
 use clap::Args;
 use conclave_client_lib::Client;
@@ -23,7 +23,7 @@ use crate::cli::gateway::parse_origin;
 use crate::cli::output::{Failure, note, print};
 use deployer::Deployer;
 use partners::Partners;
-use source::ProjectSource;
+use project_source::ProjectSource;
 
 /// PBFT needs so many. With fewer organizations, some have two.
 const REPLICAS_MIN: usize = 4;

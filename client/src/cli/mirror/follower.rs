@@ -15,9 +15,9 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::error::Error;
 use super::row::Row;
 use super::table::{Table, TableProgress};
+use crate::cli::copies::copy_source::CopySource;
 use crate::cli::copies::flaw::Flaw;
 use crate::cli::copies::provenance::LastWrite;
-use crate::cli::copies::source::CopySource;
 use crate::cli::import::meter::Meter;
 use crate::cli::output::{Failure, note, warn};
 

@@ -11,7 +11,7 @@ use serde::Serialize;
 use std::fmt;
 
 use super::any_proposal::AnyProposal;
-use super::checks;
+use super::motion_checks;
 
 /// The digits of an id that commands print. Nobody can make another proposal that shares so many.
 const SHORT_DIGITS: usize = 16;
@@ -81,7 +81,7 @@ pub(in crate::cli) fn open(
         voters.iter().filter(|member| is_one(member.id)).map(voter).collect()
     };
     let original = if let AnyProposal::Original(it) = proposal { Some(it) } else { None };
-    let next = original.and_then(|it| checks::next_voters(overview, &it.motion));
+    let next = original.and_then(|it| motion_checks::next_voters(overview, &it.motion));
     let next = genesis.faults().of(next.map_or(voters.len(), |next| next.len()));
     let quorum = proposal.votes_needed(overview, sizes(genesis, overview).quorum());
     let proposal = proposal.in_words();
@@ -95,7 +95,8 @@ pub(in crate::cli) fn open(
         voted: those(&|id| state.has_voted(&proposal, id)),
         not_voted: those(&|id| !state.has_voted(&proposal, id)),
         expires: date(proposal.expires),
-        warnings: original.map_or(Vec::new(), |it| checks::warnings(genesis, overview, &it.motion)),
+        warnings: original
+            .map_or(Vec::new(), |it| motion_checks::warnings(genesis, overview, &it.motion)),
         motion: proposal.motion,
     }
 }

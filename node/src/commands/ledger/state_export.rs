@@ -1,7 +1,7 @@
 //! The keys and values that `ledger export --state`, `snapshot export`, `archive replay --until` and `recover` write for another cluster, and the
 //! count of those that they leave out.
 
-use super::extended::Ledger;
+use super::journal_tail::Ledger;
 use super::{Home, past, scratch, unreadable};
 use crate::commands::{CommandError, tell};
 use conclave_config::ExitCode;
