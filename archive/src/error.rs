@@ -19,7 +19,6 @@ pub struct ArchiveError {
 
 /// The kind of a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Cause {
     /// The credentials or the endpoint are missing or malformed, or the store cannot hold an archive.
     Settings,

@@ -30,7 +30,6 @@ pub struct Archive {
 
 /// A segment or a snapshot, as a listing shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ListedObject {
     /// The height of a segment's first block, or of a snapshot's state.
     pub height: Sequence,
@@ -189,7 +188,7 @@ impl Archive {
     ///
     /// # Errors
     /// When the store fails.
-    pub fn segment_below(&self, height: Sequence) -> Result<Option<Sequence>, ArchiveError> {
+    pub(crate) fn segment_below(&self, height: Sequence) -> Result<Option<Sequence>, ArchiveError> {
         let highest_in = |start| {
             let listed = self.segments_from(start)?;
             Ok::<_, ArchiveError>(listed.iter().map(|it| it.height).rfind(|it| *it <= height))
@@ -264,7 +263,7 @@ impl Archive {
     ///
     /// # Errors
     /// If it has another block at that height, or none.
-    pub fn check_block(
+    pub(crate) fn check_block(
         &mut self,
         height: Sequence,
         hash: Digest,

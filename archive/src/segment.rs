@@ -362,7 +362,7 @@ impl ProvenSegment {
 
     /// The certificate of the state after its last block, if that is its checkpoint.
     #[must_use]
-    pub fn closing_certificate(&self) -> Option<&CheckpointCertificate> {
+    pub(crate) fn closing_certificate(&self) -> Option<&CheckpointCertificate> {
         let TransferTarget { header, certificate } = self.state.checkpoint();
         (header == self.last()).then_some(certificate)
     }
@@ -377,7 +377,7 @@ impl ProvenSegment {
     ///
     /// # Errors
     /// If it is of another history.
-    pub fn check_parent(&self, parent: Option<Digest>) -> Result<(), ArchiveError> {
+    pub(crate) fn check_parent(&self, parent: Option<Digest>) -> Result<(), ArchiveError> {
         if parent.is_none_or(|it| it == self.first().parent) {
             return Ok(());
         }

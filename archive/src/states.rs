@@ -9,7 +9,6 @@ use conclave_protocol::types::Sequence;
 
 /// A proven block, with what the archive has for executing it.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct ReplayBlock<'a> {
     /// The block.
     pub block: &'a StoredBlock,

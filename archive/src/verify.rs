@@ -68,7 +68,6 @@ struct Folder {
 
 /// The result of a check that has found nothing wrong.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Verified {
     /// The height of the last block.
     pub height: Sequence,

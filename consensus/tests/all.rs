@@ -1,5 +1,6 @@
-//! The tests of the protocols and the order of effects, in one program, because each program would be optimized as a
+//! The tests that need several crates of the core, in one program, because each program would be optimized as a
 //! whole.
+#![allow(clippy::unwrap_used, reason = "a helper of a test may fail it")]
 
 mod authority;
 mod common;

@@ -44,7 +44,7 @@ impl<C: Clone + Hash + Eq> Capped<C> {
     }
 
     /// Whether no permit is left.
-    pub fn is_reached(&self) -> bool {
+    pub(crate) fn is_reached(&self) -> bool {
         self.count() == self.max
     }
 

@@ -27,7 +27,7 @@ static FAILURES_AS_JSON: AtomicBool = AtomicBool::new(false);
 
 /// How lines look.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LineFormat {
+pub(crate) enum LineFormat {
     /// One JSON object per line.
     Json,
     /// For people, with colours or without.
@@ -39,7 +39,7 @@ pub enum LineFormat {
 
 /// Logs to standard error from now on. Dropping the guard waits until the remaining lines are written, but no longer
 /// than about a second.
-pub fn to_stderr(filter: EnvFilter, format: LineFormat) -> WorkerGuard {
+pub(crate) fn to_stderr(filter: EnvFilter, format: LineFormat) -> WorkerGuard {
     let (lines, guard) = NonBlockingBuilder::default()
         .lossy(true)
         .buffered_lines_limit(LINES_MAX)
@@ -56,12 +56,12 @@ pub fn to_stderr(filter: EnvFilter, format: LineFormat) -> WorkerGuard {
 
 /// Number of lines that were dropped because the queue was full.
 #[must_use]
-pub fn lines_lost() -> u64 {
+pub(crate) fn lines_lost() -> u64 {
     LOST.get().map_or(0, |lost| lost.dropped_lines() as u64)
 }
 
 /// From now on, fatal errors and panics are JSON lines like those of the log.
-pub fn report_failures_as_json() {
+pub(crate) fn report_failures_as_json() {
     FAILURES_AS_JSON.store(true, Ordering::Relaxed);
     std::panic::set_hook(Box::new(|panic| {
         let mut fields =

@@ -41,14 +41,14 @@ use pruning::PruningMetrics;
 
 /// Labels of the counters of refused messages.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-pub struct PeerReason {
+pub(crate) struct PeerReason {
     peer: u32,
     reason: &'static str,
 }
 
 /// Labels of the counters of suspicions.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-pub struct SuspicionReason {
+pub(crate) struct SuspicionReason {
     reason: &'static str,
 }
 
@@ -446,7 +446,7 @@ impl Metrics {
     }
 
     /// Counts a refused message of this peer.
-    pub fn peer_rejected(&self, from: ReplicaId, reason: &Reject) {
+    pub(crate) fn peer_rejected(&self, from: ReplicaId, reason: &Reject) {
         let reason = labels::refusal(reason);
         self.rejected.get_or_create(&PeerReason { peer: u32::from(from.0), reason }).inc();
     }
@@ -462,7 +462,7 @@ impl Metrics {
     }
 
     /// Counts several such reads.
-    pub fn count_reads(&self, consistency: Consistency, reads: u64) {
+    pub(crate) fn count_reads(&self, consistency: Consistency, reads: u64) {
         let consistency = labels::consistency(consistency);
         self.reads.get_or_create(&ReadKind { consistency }).inc_by(reads);
     }
@@ -482,7 +482,7 @@ impl Metrics {
     }
 
     /// Counts a message of this peer that found the peer's share of a queue full.
-    pub fn peer_dropped(&self, from: ReplicaId) {
+    pub(crate) fn peer_dropped(&self, from: ReplicaId) {
         self.rejected
             .get_or_create(&PeerReason { peer: u32::from(from.0), reason: labels::QUEUE })
             .inc();
@@ -565,7 +565,7 @@ pub fn gauge(value: u64) -> i64 {
 
 /// Sets a counter to a total that is counted elsewhere. The total begins again when the replica does, as that of any
 /// counter may.
-pub fn set_total(counter: &Counter, total: u64) {
+pub(crate) fn set_total(counter: &Counter, total: u64) {
     counter.inner().store(total, Ordering::Relaxed);
 }
 

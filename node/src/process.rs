@@ -28,7 +28,7 @@ pub fn abort(reason: &str, code: ExitCode) -> ! {
 
 /// CPU time and memory that the process uses.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct ProcessUse {
+pub(crate) struct ProcessUse {
     /// CPU time of all threads, microseconds.
     pub cpu_us: u64,
     /// Resident memory, bytes.
@@ -38,7 +38,7 @@ pub struct ProcessUse {
 impl ProcessUse {
     /// Reads the present values.
     #[must_use]
-    pub fn now() -> Self {
+    pub(crate) fn now() -> Self {
         let cpu_us = usage::cpu_time().and_then(|it| it.as_micros().try_into().ok());
         Self { cpu_us: cpu_us.unwrap_or(0), rss_bytes: usage::resident_bytes().unwrap_or(0) }
     }

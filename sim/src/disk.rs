@@ -118,7 +118,7 @@ impl JournalDisk {
     }
 
     /// Replaces a lost journal by one that holds only the record of a replica that has to rejoin.
-    pub fn begin_again(&mut self, recorded: u64, marker: Record) {
+    pub(crate) fn begin_again(&mut self, recorded: u64, marker: Record) {
         let number = ((recorded.max(self.number) >> LIFE_BITS) + 1) << LIFE_BITS;
         let records = BTreeMap::from([(marker.key, marker.bytes)]);
         *self = Self { records, number, lost: false };
@@ -184,17 +184,17 @@ impl LedgerDisk {
     }
 
     /// Lets `writes` more writes succeed and the next one fail, so that the process dies there.
-    pub fn fail_after(&self, writes: u64) {
+    pub(crate) fn fail_after(&self, writes: u64) {
         self.memory.fail_at(self.memory.writes() + writes);
     }
 
     /// Lets the next read of an application fail.
-    pub fn fail_application_read(&self) {
+    pub(crate) fn fail_application_read(&self) {
         self.unreadable.store(true, Ordering::Relaxed);
     }
 
     /// Lets all further reads and writes succeed.
-    pub fn fail_never(&self) {
+    pub(crate) fn fail_never(&self) {
         self.unreadable.store(false, Ordering::Relaxed);
         self.memory.fail_at(u64::MAX);
     }
@@ -215,12 +215,12 @@ impl LedgerDisk {
     }
 
     /// Sets whether the disk is full.
-    pub fn set_full(&self, full: bool) {
+    pub(crate) fn set_full(&self, full: bool) {
         self.full.store(full, Ordering::Relaxed);
     }
 
     /// Changes one bit of a value in the store, unnoticed by any checksum. Returns whether there was a value.
-    pub fn flip_a_bit(&self, choice: u64) -> bool {
+    pub(crate) fn flip_a_bit(&self, choice: u64) -> bool {
         let Ok(rows) = self.memory.scan(Table::Store, b"", None, 64) else { return false };
         if rows.is_empty() {
             return false;
@@ -234,7 +234,7 @@ impl LedgerDisk {
     }
 
     /// Whether a row has another value than the state trie says.
-    pub fn differs_from_trie(&self) -> bool {
+    pub(crate) fn differs_from_trie(&self) -> bool {
         let differences = self.memory.snapshot().and_then(|now| state_trie::differences(&*now));
         differences.is_ok_and(|rows| !rows.is_empty())
     }

@@ -21,7 +21,7 @@ pub struct Trace {
 
 impl Trace {
     /// From now on each fact is also written here, a line each.
-    pub fn write_to(&mut self, writer: Box<dyn Write>) {
+    pub(crate) fn write_to(&mut self, writer: Box<dyn Write>) {
         self.lines = Some(Rc::new(RefCell::new(BufWriter::new(writer))));
     }
 

@@ -10,7 +10,7 @@ pub fn conclave_node() -> PathBuf {
 
 /// The attacking replica's program.
 #[must_use]
-pub fn conclave_traitor() -> PathBuf {
+pub(crate) fn conclave_traitor() -> PathBuf {
     beside_this_test("conclave-traitor")
 }
 

@@ -254,7 +254,7 @@ impl Node {
     /// # Panics
     /// If it runs.
     #[track_caller]
-    pub fn ledger_within(
+    pub(crate) fn ledger_within(
         &self,
         limit: Duration,
         subcommand: &str,
@@ -274,7 +274,7 @@ impl Node {
     }
 
     /// Prints the last lines of its log on standard error.
-    pub fn print_log_tail(&self, count: usize) {
+    pub(crate) fn print_log_tail(&self, count: usize) {
         let log = self.log_text();
         let lines: Vec<_> = log.lines().collect();
         let tail = &lines[lines.len().saturating_sub(count)..];
@@ -314,7 +314,7 @@ impl Node {
     ///
     /// # Panics
     /// If it runs or the disk refuses.
-    pub fn restore_onto(&self, from: &Path) {
+    pub(crate) fn restore_onto(&self, from: &Path) {
         assert!(self.process.is_none(), "{} runs", self.home.display());
         copy_tree(from, &self.data());
     }

@@ -48,7 +48,7 @@ pub fn block_on<T>(future: impl Future<Output = T>) -> T {
 }
 
 /// The first byte of the stream between replicas on which votes go.
-pub const VOTE_STREAM: u8 = 1;
+pub(crate) const VOTE_STREAM: u8 = 1;
 /// The first byte of the stream for batches.
 pub const BODY_STREAM: u8 = 2;
 

@@ -62,7 +62,7 @@ impl Recorder {
 
     /// Returns a new client number, for one closed loop.
     #[must_use]
-    pub fn next_client(&self) -> u32 {
+    pub(crate) fn next_client(&self) -> u32 {
         self.0.clients.fetch_add(1, Ordering::Relaxed)
     }
 

@@ -43,7 +43,7 @@ impl Shell {
 
     /// As [`Self::attempt`], with a deadline of its own.
     #[track_caller]
-    pub fn attempt_within(&self, limit: Duration, script: &str) -> CommandOutcome {
+    pub(crate) fn attempt_within(&self, limit: Duration, script: &str) -> CommandOutcome {
         command::run_with_input(Path::new("sh"), self.arguments(script), "", limit)
     }
 

@@ -90,7 +90,7 @@ impl Workload {
     /// # Panics
     /// If the home cannot be used.
     #[must_use]
-    pub fn start_recorded(
+    pub(crate) fn start_recorded(
         home: PathBuf,
         name: &str,
         writers: usize,
@@ -159,7 +159,7 @@ impl Workload {
     }
 
     /// Tells each writer to stop after its present write, and does not wait for them.
-    pub fn ask_to_finish(&self) {
+    pub(crate) fn ask_to_finish(&self) {
         self.stop.store(true, Ordering::Relaxed);
     }
 

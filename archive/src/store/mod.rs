@@ -38,7 +38,6 @@ const CONFLICT_PAUSE: Duration = Duration::from_millis(250);
 
 /// What a process needs to reach a store, beside its location and the environment.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Access {
     /// A file of credentials that is read, if it exists, in place of the user's `~/.aws/credentials`.
     pub credentials: Option<PathBuf>,

@@ -32,7 +32,6 @@ pub struct Identity {
 
 /// The operator's choices.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct Options {
     /// The URLs of other gateways to which clients may fail over.
     pub other_urls: Vec<String>,

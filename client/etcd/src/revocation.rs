@@ -40,7 +40,6 @@ pub struct ForeignRevocations {
 /// The reason why a file revokes nothing.
 #[derive(Debug, thiserror::Error)]
 #[error("it is not a certificate revocation list in PEM or DER")]
-#[non_exhaustive]
 pub struct MalformedRevocations;
 
 impl Revocations {

@@ -132,7 +132,8 @@ fn signature(reply: &[u8]) -> Option<Signature> {
     fields.bytes()?.try_into().ok().map(Signature::from_bytes)
 }
 
-#[cfg(all(test, unix))]
+#[cfg(unix)]
+#[cfg(test)]
 mod tests {
     use super::*;
     use std::os::unix::net::UnixListener;

@@ -172,7 +172,7 @@ impl MembersFile {
 
     /// The ids of all replicas that the genesis or this file names, former ones included.
     #[must_use]
-    pub fn known_ids(&self, genesis: &Genesis) -> BTreeSet<ReplicaId> {
+    pub(crate) fn known_ids(&self, genesis: &Genesis) -> BTreeSet<ReplicaId> {
         let voters = self.links.iter().flat_map(|link| &link.members);
         let learners = self.learners.iter().map(|learner| &learner.member);
         genesis.membership.members.iter().chain(voters).chain(learners).map(|it| it.id).collect()

@@ -133,13 +133,13 @@ impl NodeConfig {
     /// Default of `write_buffer_mb`.
     pub const WRITE_BUFFER_MB: u64 = 96;
     /// Default of `trie_cache_mb`.
-    pub const TRIE_CACHE_MB: u64 = 384;
+    pub(crate) const TRIE_CACHE_MB: u64 = 384;
     /// Default of `archive_minutes`.
-    pub const ARCHIVE_MINUTES: u64 = 10;
+    pub(crate) const ARCHIVE_MINUTES: u64 = 10;
     /// Default of `snapshot_after_mb`.
-    pub const SNAPSHOT_AFTER_MB: u64 = 256;
+    pub(crate) const SNAPSHOT_AFTER_MB: u64 = 256;
     /// Default of the log filter.
-    pub const LOG_FILTER: &'static str = "info";
+    pub(crate) const LOG_FILTER: &'static str = "info";
 
     /// Reads `node.toml` of a home, and the environment variables that override it.
     ///

@@ -46,7 +46,7 @@ pub fn in_quotes(quote: char, text: &str, characters_max: usize) -> String {
 /// Whether a character of an untrusted text could move the cursor of a terminal, or change the order in which the text
 /// around it is shown.
 #[must_use]
-pub fn rearranges(character: char) -> bool {
+pub(crate) fn rearranges(character: char) -> bool {
     character.is_control() || matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 

@@ -112,7 +112,7 @@ impl Continuity {
     }
 
     /// Forgets all claims after a change of voters: a liar that has left and one that has joined would be f+1.
-    pub fn on_other_voters(&mut self, f_plus_one: usize, votes: impl Fn(ReplicaId) -> bool) {
+    pub(crate) fn on_other_voters(&mut self, f_plus_one: usize, votes: impl Fn(ReplicaId) -> bool) {
         (self.f_plus_one, self.round) = (f_plus_one, Round::default());
         self.checks.retain(|id, _| votes(*id));
         self.checks.values_mut().for_each(|(_, verdict)| *verdict = ContinuityVerdict::Awaited);
@@ -144,7 +144,7 @@ impl Continuity {
     }
 
     /// Notes the proven block that executed a request.
-    pub fn on_block(&mut self, began_ms: u64, header: &BlockHeader) {
+    pub(crate) fn on_block(&mut self, began_ms: u64, header: &BlockHeader) {
         self.on_result(began_ms, header.height, header.height);
         self.advance(Landmark::of(header));
     }

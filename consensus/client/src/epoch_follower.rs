@@ -55,7 +55,7 @@ impl EpochFollower {
     /// Handles an announcement of this authenticated replica. Returns the frame to send to it, if its members are not
     /// proven here yet.
     #[must_use]
-    pub fn on_announcement(
+    pub(crate) fn on_announcement(
         &mut self,
         from: ReplicaId,
         announcement: Announcement,
@@ -79,7 +79,7 @@ impl EpochFollower {
     ///
     /// # Errors
     /// At the first end that does not follow from what is known. The ends before it are kept.
-    pub fn on_ends(&mut self, ends: &[EpochEnd]) -> Result<(), ChainError> {
+    pub(crate) fn on_ends(&mut self, ends: &[EpochEnd]) -> Result<(), ChainError> {
         ends.iter().try_for_each(|end| self.extend(EpochLink::from(end)))
     }
 

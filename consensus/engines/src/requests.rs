@@ -46,8 +46,9 @@ use restriction::Restriction;
 use share::{Account, Route, SHARE_MIN, Shares};
 use turns::Turns;
 
-pub use forwarding::{FORWARD_ITEMS_MAX, frames};
-pub use pace::Pace;
+pub(crate) use forwarding::FORWARD_ITEMS_MAX;
+pub use forwarding::frames;
+pub(crate) use pace::Pace;
 
 /// Where a request came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,7 +80,7 @@ const ORIGIN_ITEMS_MAX: usize = 16_384;
 const ORIGIN_BYTES_MAX: usize = 32 << 20;
 /// A backup forwards a request again after this time if its client sends it again. At the primary, a request that has
 /// waited for this time goes ahead of its client's others when a peer forwards it again. Milliseconds.
-pub const FORWARD_AGAIN_MS: u64 = 250;
+pub(crate) const FORWARD_AGAIN_MS: u64 = 250;
 
 #[derive(Default)]
 struct QueueUsage {
@@ -132,7 +133,8 @@ impl RequestQueue {
 
     /// How many requests wait to be proposed.
     #[must_use]
-    pub fn unproposed(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn unproposed(&self) -> usize {
         self.unproposed
     }
 
@@ -145,7 +147,7 @@ impl RequestQueue {
 
     /// Suspends the shares, or enforces them again. While this replica's ledger does not follow what is decided, no
     /// request leaves its lane, and the shares would soon let nothing be proposed.
-    pub fn suspend_shares(&mut self, suspended: bool) {
+    pub(crate) fn suspend_shares(&mut self, suspended: bool) {
         self.shares_suspended = suspended;
     }
 
@@ -161,7 +163,7 @@ impl RequestQueue {
 
     /// How many requests may be proposed: those within their clients' shares.
     #[must_use]
-    pub fn proposable(&self) -> usize {
+    pub(crate) fn proposable(&self) -> usize {
         let beyond = |account: &Account| {
             let (client, route) = account;
             let lane = self.lanes.get(client)?;
@@ -173,7 +175,7 @@ impl RequestQueue {
     }
 
     /// Takes in a request to which the ledger had no answer when it had executed this height.
-    pub fn offer_unanswered(
+    pub(crate) fn offer_unanswered(
         &mut self,
         request: Arc<SignedRequest>,
         executed: Sequence,
@@ -255,7 +257,7 @@ impl RequestQueue {
     /// would leave less capacity for requests. With no batch in flight the next one leaves at once, so that a request
     /// waits at most for what was proposed before it. Between distant hosts, batches also leave by the clock.
     #[must_use]
-    pub fn worth_a_batch(
+    pub(crate) fn worth_a_batch(
         &self,
         on_their_way: impl Iterator<Item = usize>,
         batch_requests_max: u32,
@@ -361,13 +363,13 @@ impl RequestQueue {
 
     /// Drops all pending requests, because a state was installed that may contain their effects already. A client
     /// without an answer sends its request again.
-    pub fn forget_pending(&mut self) {
+    pub(crate) fn forget_pending(&mut self) {
         let decided = std::mem::take(&mut self.decided);
         *self = Self { decided, restriction: self.restriction.take(), ..Self::default() };
     }
 
     /// Marks a request as proposed, because an undecided batch holds it. It is not proposed again.
-    pub fn mark_proposed(&mut self, request: &SignedRequest) {
+    pub(crate) fn mark_proposed(&mut self, request: &SignedRequest) {
         let RequestKey { client, session, number } = request.key();
         if let Some(lane) = self.lanes.get_mut(&client)
             && let Some(pending) = lane.pending.get_mut(&(session, number))
@@ -380,7 +382,7 @@ impl RequestQueue {
     }
 
     /// Makes the requests of a batch that was not decided wait again, ahead of their clients' others.
-    pub fn put_back(&mut self, requests: &[Arc<SignedRequest>]) {
+    pub(crate) fn put_back(&mut self, requests: &[Arc<SignedRequest>]) {
         for request in requests.iter().rev() {
             let RequestKey { client, session, number } = request.key();
             let Some(lane) = self.lanes.get_mut(&client) else { continue };
@@ -397,7 +399,7 @@ impl RequestQueue {
 
     /// Marks a request as proposed by the primary. Returns how long that took since this replica forwarded the request,
     /// if it did; only once for each request, and never for a large one.
-    pub fn seen_proposed(&mut self, request: &SignedRequest, now_ms: u64) -> Option<u64> {
+    pub(crate) fn seen_proposed(&mut self, request: &SignedRequest, now_ms: u64) -> Option<u64> {
         self.mark_proposed(request);
         let forwarded_ms = self.pending_mut(&request.key())?.forwarded_ms.take()?;
         (Size::of(request) == Size::Small).then(|| now_ms.saturating_sub(forwarded_ms))

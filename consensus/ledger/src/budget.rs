@@ -34,7 +34,7 @@ struct StoreWork {
 
 /// The work that is left for the calls of a block.
 #[derive(Debug)]
-pub struct BlockBudget {
+pub(crate) struct BlockBudget {
     left: StoreWork,
 }
 
@@ -75,19 +75,13 @@ impl Default for BlockBudget {
 impl BlockBudget {
     /// The budget for one read that is not ordered.
     #[must_use]
-    pub fn of_a_read() -> Self {
+    pub(crate) fn of_a_read() -> Self {
         Self { left: READ_MAX }
-    }
-
-    /// Whether no call has been charged yet.
-    #[must_use]
-    pub fn is_unused(&self) -> bool {
-        self.left == BLOCK_MAX
     }
 
     /// The budget of the next call, when the block's answers may still take so many bytes.
     #[must_use]
-    pub fn begin(&self, answer_bytes_max: usize) -> Budget {
+    pub(crate) fn begin(&self, answer_bytes_max: usize) -> Budget {
         Budget {
             examined: StoreWork::default(),
             block: self.left,
@@ -97,7 +91,7 @@ impl BlockBudget {
     }
 
     /// Charges the block for a call, whether it was refused or not.
-    pub fn end(&mut self, call: &Budget) {
+    pub(crate) fn end(&mut self, call: &Budget) {
         self.left = self.left.minus(call.examined.minus(FREE));
     }
 }

@@ -21,7 +21,7 @@ use std::ops::{Bound, ControlFlow};
 
 /// Writes to the replicated tables: `None` removes the key.
 #[derive(Debug, Default)]
-pub struct Overlay([Writes; Table::REPLICATED.len()]);
+pub(crate) struct Overlay([Writes; Table::REPLICATED.len()]);
 
 /// Writes to one table.
 #[derive(Debug, Default)]
@@ -42,7 +42,7 @@ fn slot(table: Table) -> usize {
 impl Overlay {
     /// The pending write of a key: `None` if there is none, `Some(None)` if the key was removed.
     #[must_use]
-    pub fn get(&self, table: Table, key: &[u8]) -> Option<Option<&[u8]>> {
+    pub(crate) fn get(&self, table: Table, key: &[u8]) -> Option<Option<&[u8]>> {
         self.0[slot(table)].changes.get(key).map(Option::as_deref)
     }
 
@@ -50,7 +50,7 @@ impl Overlay {
     ///
     /// # Panics
     /// If the table is not replicated.
-    pub fn set(&mut self, table: Table, key: Vec<u8>, value: Option<Vec<u8>>) {
+    pub(crate) fn set(&mut self, table: Table, key: Vec<u8>, value: Option<Vec<u8>>) {
         let Writes { changes, gaps } = &mut self.0[slot(table)];
         if value.is_some() {
             gaps.get_mut().split(&key);
@@ -70,7 +70,7 @@ impl Overlay {
     }
 
     /// All writes in the order of table and key.
-    pub fn into_writes(self) -> impl Iterator<Item = (Table, Vec<u8>, Option<Vec<u8>>)> {
+    pub(crate) fn into_writes(self) -> impl Iterator<Item = (Table, Vec<u8>, Option<Vec<u8>>)> {
         Table::REPLICATED.into_iter().zip(self.0).flat_map(|(table, writes)| {
             writes.changes.into_iter().map(move |(key, value)| (table, key, value))
         })
@@ -207,7 +207,7 @@ impl<'a, S: Storage> BlockView<'a, S> {
 
     /// The block's writes.
     #[must_use]
-    pub fn into_overlay(self) -> Overlay {
+    pub(crate) fn into_overlay(self) -> Overlay {
         self.overlay
     }
 }

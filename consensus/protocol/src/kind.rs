@@ -22,15 +22,15 @@ pub const ATTESTATION: u8 = 9;
 /// An operator's order to its own replica to let another one lead.
 pub const TRANSFER_LEADERSHIP: u8 = 10;
 /// An operator's consent to a version of the cluster. It is signed for epoch 0 in every epoch.
-pub const CONSENT: u8 = 11;
+pub(crate) const CONSENT: u8 = 11;
 /// A key's statement that it belongs to an organization. It is signed for epoch 0 and a cluster id of zeros.
 pub const JOIN: u8 = 12;
 /// The Merkle root over several requests of a client. It is signed for epoch 0 in every epoch.
-pub const BUNDLE: u8 = 13;
+pub(crate) const BUNDLE: u8 = 13;
 /// An operator's order to its own replica to send a snapshot.
 pub const SAVE_SNAPSHOT: u8 = 14;
 /// As [`JOIN`], of a key that may become nothing but an owner.
-pub const OWNER_JOIN: u8 = 15;
+pub(crate) const OWNER_JOIN: u8 = 15;
 /// The statement of a lock's holder that a fencing token is its own. It is signed for epoch 0, and no replica sees it.
 pub const TOKEN: u8 = 16;
 /// A first client's signature over its organization's whole join file. It is signed as [`JOIN`] is, and no replica sees it.
@@ -38,6 +38,6 @@ pub const COMPLETE_JOIN: u8 = 17;
 /// An owner's statement that an encryption key is its organization's. It is signed for epoch 0.
 pub const RECIPIENT: u8 = 18;
 /// An owner's choice of the recipients of a sealed prefix. It is signed for epoch 0.
-pub const GENERATION: u8 = 19;
+pub(crate) const GENERATION: u8 = 19;
 /// An operator's order to its own replica to echo the survivors.
 pub const ECHO_SURVIVORS: u8 = 20;

@@ -28,7 +28,7 @@ pub const LEASES: u8 = 5;
 pub const APPLICATION: u8 = 6;
 
 /// The tag of a request for advice on an application. It is used in questions only, and never ordered.
-pub const ADVICE: u8 = 7;
+pub(crate) const ADVICE: u8 = 7;
 
 /// The tag of the operations of governance that came with cluster version 4.
 pub const EXTENDED_GOVERNANCE: u8 = 8;

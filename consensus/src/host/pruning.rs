@@ -88,7 +88,7 @@ pub(super) struct Pruner<S> {
     /// `None` if all blocks are kept.
     pub(super) retention: Option<Retention>,
     /// `None` if the replica has no archive.
-    pub(super) clearance: Option<Arc<PruneGate>>,
+    pub(super) prune_gate: Option<Arc<PruneGate>>,
     saving: Option<Saving>,
     /// The last block that was weighed, and the size of the blocks from the snapshot up to it.
     weighed: (Sequence, u64),
@@ -108,7 +108,7 @@ impl<S: Storage> Pruner<S> {
             storage,
             ledger,
             retention: None,
-            clearance: None,
+            prune_gate: None,
             saving: None,
             weighed,
             is_busy: false,
@@ -243,8 +243,8 @@ impl<S: Storage> Pruner<S> {
         let removed = next.0.saturating_sub(floor.0);
         let is_worth_it = next == saved || removed * MOVES_PER_WINDOW >= newest.0 - floor.0;
         let wanted = (next > lowest && is_worth_it).then_some(next);
-        Ok(match self.clearance.as_ref().filter(|_| !mistake!("pruned-before-archived")) {
-            Some(clearance) => clearance.allow(wanted),
+        Ok(match self.prune_gate.as_ref().filter(|_| !mistake!("pruned-before-archived")) {
+            Some(prune_gate) => prune_gate.allow(wanted),
             None => wanted,
         })
     }

@@ -183,8 +183,8 @@ impl<S: Storage> TransferHost<S> {
 
     /// Lets this replica prune only what its archive has cleared, if it has one.
     #[must_use]
-    pub fn with_clearance(mut self, clearance: Option<Arc<PruneGate>>) -> Self {
-        self.pruner.clearance = clearance;
+    pub fn with_prune_gate(mut self, prune_gate: Option<Arc<PruneGate>>) -> Self {
+        self.pruner.prune_gate = prune_gate;
         self
     }
 

@@ -2,20 +2,20 @@
 //! only with the cluster's version.
 
 /// Entering a function or a round of a loop. Each local and each operator outside inner loops adds one, executed or not.
-pub const ENTRY: u64 = 10;
+pub(crate) const ENTRY: u64 = 10;
 /// `memory.copy`, `memory.fill` and `memory.grow`, in place of one.
-pub const MEMORY_OPERATOR: u64 = 20;
+pub(crate) const MEMORY_OPERATOR: u64 = 20;
 /// Rounding a float or taking its square root, in place of one.
-pub const SLOW_FLOAT: u64 = 4;
+pub(crate) const SLOW_FLOAT: u64 = 4;
 /// So many bytes cost one when they are copied, filled, or part of a segment of data.
-pub const BYTES_PER_UNIT: u64 = 8;
+pub(crate) const BYTES_PER_UNIT: u64 = 8;
 /// A page of memory, initial or requested.
 pub const PAGE: u64 = 16_384;
 /// Each function, global, segment, element and table entry of an instance.
-pub const DEFINITION: u64 = 40;
+pub(crate) const DEFINITION: u64 = 40;
 /// Calling an import. Each byte of its arguments and of its result adds one.
 pub const IMPORT: u64 = 100;
 /// Each byte that `sha256` or `verify_ed25519` hashes.
-pub const HASHED_BYTE: u64 = 4;
+pub(crate) const HASHED_BYTE: u64 = 4;
 /// `verify_ed25519`.
 pub const SIGNATURE: u64 = 150_000;

@@ -50,13 +50,13 @@ const NOISE: Duration = Duration::from_millis(25);
 
 /// Makes the congestion controller of each connection.
 #[derive(Clone, Debug)]
-pub struct LossTolerantConfig {
+pub(crate) struct LossTolerantConfig {
     cubic: Arc<CubicConfig>,
 }
 
 impl LossTolerantConfig {
     /// Settings with so many bytes in flight before anything is known of the path.
-    pub fn new(initial_window: u64) -> Self {
+    pub(crate) fn new(initial_window: u64) -> Self {
         let mut cubic = CubicConfig::default();
         cubic.initial_window(initial_window);
         Self { cubic: Arc::new(cubic) }

@@ -412,7 +412,7 @@ impl CloseCode {
     ];
 
     /// The code with this number, if there is one.
-    pub fn from_code(code: quinn::VarInt) -> Option<Self> {
+    pub(crate) fn from_code(code: quinn::VarInt) -> Option<Self> {
         Self::ALL.into_iter().find(|known| known.code() == code)
     }
 

@@ -14,7 +14,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The options that name a replica's source.
 #[derive(Clone, Debug, clap::Args)]
-pub struct SourceArgs {
+pub(crate) struct SourceArgs {
     /// A directory with genesis.toml and the replica's key, from which a lost home is made again.
     #[arg(long, env = "CONCLAVE_SOURCE", value_name = "DIR", requires = "cluster_version")]
     source: Option<PathBuf>,

@@ -44,12 +44,9 @@ impl ArchiveMetrics {
         if self.named.lock().as_ref().is_none_or(|it| running.is_some_and(|(own, _)| own == it)) {
             return running.map(|(_, status)| status.lock().clone());
         }
-        let mut status = ArchiveStatus::default();
-        status.trouble = Some(
-            "node.toml names an archive that the replica writes only after a restart".to_owned(),
-        );
-        status.cause = Some(RESTART.to_owned());
-        Some(status)
+        let trouble = "node.toml names an archive that the replica writes only after a restart";
+        let (trouble, cause) = (Some(trouble.to_owned()), Some(RESTART.to_owned()));
+        Some(ArchiveStatus { trouble, cause, ..ArchiveStatus::default() })
     }
 }
 

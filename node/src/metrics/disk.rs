@@ -70,7 +70,7 @@ impl DiskMetrics {
 
     /// Whether the disk is nearly full.
     #[must_use]
-    pub fn is_low(&self) -> bool {
+    pub(crate) fn is_low(&self) -> bool {
         self.low.load(Ordering::Relaxed)
     }
 }

@@ -12,7 +12,7 @@ const STALL_TIMEOUTS: u32 = 5;
 const STALL_MIN: Duration = Duration::from_secs(5);
 
 /// The delays that the replica's thread found at its last tick.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Delays {
     /// The count of executed requests, and since when others have waited without a change of it.
     waiting: Option<(u64, Instant)>,

@@ -223,7 +223,7 @@ impl NodeState {
 
     /// The text of `/metrics`.
     #[must_use]
-    pub fn metrics_text(&self) -> String {
+    pub(crate) fn metrics_text(&self) -> String {
         self.metrics.ready.set(i64::from(self.not_ready().is_none()));
         let diverged = self.failure.diverged.load(Ordering::Relaxed);
         self.metrics.differs.set(i64::from(diverged > 0));
@@ -270,67 +270,68 @@ impl NodeState {
 
     /// Further details for a client that asks for the status.
     #[must_use]
-    pub fn status_details(&self) -> StatusDetails {
-        let mut details = StatusDetails::default();
-        details.not_ready = self.not_ready();
+    pub(crate) fn status_details(&self) -> StatusDetails {
         let roster = self.members.roster();
         let is_member = |id| self.members.is_voter(id) || roster.learner(id).is_some();
         let connections = (self.peers)().into_iter().filter(|(id, _)| is_member(*id));
         let (up, down): (Vec<_>, Vec<_>) = connections.partition(|(_, it)| it.up);
-        details.disconnected = Some(down.into_iter().map(|(id, _)| id).collect());
-        details.round_trip_us = up.into_iter().map(|(id, it)| (id, it.round_trip_us)).collect();
-        details.lost_entries =
-            self.lost_entries.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        details.cluster_version = Some(roster.configuration.version);
-        details.version_3_height = *self.members.version_3_height.lock();
-        details.newest_cluster_version = Some(ClusterVersion::NEWEST);
-        details.consents = self.members.consents.lock().clone();
-        details.learners.clone_from(&roster.learners);
-        details.applications = crate::machine::versions();
-        details.builds = crate::machine::builds();
-        details.checkpoints = self.ledger.checkpoints();
-        details.dispute = self.ledger.dispute();
-        details.disk_low = self.metrics.disk.is_low();
-        details.ledger_differences = self.failure.divergences.load(Ordering::Relaxed);
-        details.ledger_ahead_ms = self.clocks.ledger_ahead_ms();
-        details.snapshot_lacks_space = self.metrics.pruning.lacks_space();
-        details.archive = self.metrics.archive.status();
-        details.floor = Some(self.metrics.pruning.floor());
-        details.first_block = Some(Sequence(self.progress.first_block.load(Ordering::Relaxed)));
-        details.recent_view_changes = Some(self.view_changes.recent());
         let home = self.home.lock().clone();
-        (details.home, details.twins) = (Some(home.status), home.twins);
-        details.left_behind = home.survey.left_behind;
-        details.unfinished_recovery = home.survey.unfinished_recovery;
-        details.long_key_bytes = home.survey.long_key_bytes;
-        details.independent = self.is_independent;
-        details.small_socket_buffers = self.small_socket_buffers;
-        details.requests = Some(self.metrics.requests.get());
-        details.slots = self.slots.ask();
-        details.writes = Some(self.slots.writes());
-        details.view_change = self.view_changes.last();
-        details.clocks_apart = self.clocks.trouble(self.voters_up(), self.members.quorum());
-        details.clock_ahead_ms = (self.clocks.peers)();
-        let delays = self.delays.lock();
-        details.stalled_ms =
-            delays.stalled.map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
-        details.learned_timeout_ms = delays.learned_timeout_ms;
-        details.slow_transfers.clone_from(&delays.slow_transfers);
-        details.saturated_links.clone_from(&delays.saturated_links);
-        details.shortest_round_trip_ms.clone_from(&delays.shortest_round_trip_ms);
-        drop(delays);
-        details.last_suspicion = self.engine().suspicion.map(|suspicion| LastSuspicion {
-            reason: suspicion.reason.name().to_owned(),
-            epoch: suspicion.epoch.0,
-            view: suspicion.view,
-            time_ms: suspicion.at.0,
-        });
-        details
+        let lost_entries = self.lost_entries.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let version_3_height = *self.members.version_3_height.lock();
+        let consents = self.members.consents.lock().clone();
+        let delays = self.delays.lock().clone();
+        StatusDetails {
+            not_ready: self.not_ready(),
+            disconnected: Some(down.into_iter().map(|(id, _)| id).collect()),
+            round_trip_us: up.into_iter().map(|(id, it)| (id, it.round_trip_us)).collect(),
+            lost_entries,
+            cluster_version: Some(roster.configuration.version),
+            version_3_height,
+            newest_cluster_version: Some(ClusterVersion::NEWEST),
+            consents,
+            learners: roster.learners.clone(),
+            applications: crate::machine::versions(),
+            builds: crate::machine::builds(),
+            checkpoints: self.ledger.checkpoints(),
+            dispute: self.ledger.dispute(),
+            disk_low: self.metrics.disk.is_low(),
+            ledger_differences: self.failure.divergences.load(Ordering::Relaxed),
+            ledger_ahead_ms: self.clocks.ledger_ahead_ms(),
+            snapshot_lacks_space: self.metrics.pruning.lacks_space(),
+            archive: self.metrics.archive.status(),
+            floor: Some(self.metrics.pruning.floor()),
+            first_block: Some(Sequence(self.progress.first_block.load(Ordering::Relaxed))),
+            recent_view_changes: Some(self.view_changes.recent()),
+            home: Some(home.status),
+            twins: home.twins,
+            left_behind: home.survey.left_behind,
+            unfinished_recovery: home.survey.unfinished_recovery,
+            long_key_bytes: home.survey.long_key_bytes,
+            independent: self.is_independent,
+            small_socket_buffers: self.small_socket_buffers,
+            requests: Some(self.metrics.requests.get()),
+            slots: self.slots.ask(),
+            writes: Some(self.slots.writes()),
+            view_change: self.view_changes.last(),
+            clocks_apart: self.clocks.trouble(self.voters_up(), self.members.quorum()),
+            clock_ahead_ms: (self.clocks.peers)(),
+            stalled_ms: delays.stalled.map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX)),
+            learned_timeout_ms: delays.learned_timeout_ms,
+            last_suspicion: self.engine().suspicion.map(|suspicion| LastSuspicion {
+                reason: suspicion.reason.name().to_owned(),
+                epoch: suspicion.epoch.0,
+                view: suspicion.view,
+                time_ms: suspicion.at.0,
+            }),
+            slow_transfers: delays.slow_transfers,
+            saturated_links: delays.saturated_links,
+            shortest_round_trip_ms: delays.shortest_round_trip_ms,
+        }
     }
 
     /// The content of `/status`.
     #[must_use]
-    pub fn status_json(&self) -> serde_json::Value {
+    pub(crate) fn status_json(&self) -> serde_json::Value {
         let status = self.node_status();
         let lag = status.engine.proven.0.saturating_sub(status.height.0);
         let accused: Vec<_> = status

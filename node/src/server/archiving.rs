@@ -33,9 +33,9 @@ pub(super) fn start(
     failure: &Arc<Failure>,
 ) -> std::io::Result<Option<(Thread<()>, Flush<RocksStorage>)>> {
     let Some(Archiving { location, schedule, prune_gate }) = &node.archive else { return Ok(None) };
-    let mut access = Access::default();
-    access.credentials = Some(node.home.join(CREDENTIALS_FILE_NAME));
-    access.spared = Vec::from([Kind::Ledger, Kind::Journal].map(|it| it.directory(&node.data)));
+    let credentials = Some(node.home.join(CREDENTIALS_FILE_NAME));
+    let spared = Vec::from([Kind::Ledger, Kind::Journal].map(|it| it.directory(&node.data)));
+    let access = Access { credentials, spared, ..Access::default() };
     let (stop, shared) =
         (access.stop.clone(), (prune_gate.clone(), node.metrics.archive.watch(location)));
     let archiver =

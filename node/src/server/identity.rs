@@ -102,7 +102,7 @@ impl Node {
         let given = ConsentFile::of_home(&self.home)?;
         let stored = executor.consent().map(|consent| consent.value.version);
         if let Some(version) = stored.max(given.as_ref().map(|given| given.version)) {
-            instances.iter().try_for_each(|instance| instance.raise_format_for(version))?;
+            instances.iter().try_for_each(|instance| instance.raise_format(version))?;
         }
         if let Some(given) = given {
             executor.store_consent(Signed::sign(

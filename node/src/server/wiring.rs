@@ -303,7 +303,7 @@ pub(super) fn start_transfer<M>(
     Ok(Transfer::start(TransferConfig {
         host: host
             .with_retention(node.retention)
-            .with_clearance(node.archive.as_ref().map(|it| it.prune_gate.clone())),
+            .with_prune_gate(node.archive.as_ref().map(|it| it.prune_gate.clone())),
         executor: queues.executor.clone(),
         failure: failure.clone(),
         abuse_budget: abuse_budget.clone(),

@@ -4,6 +4,7 @@ use super::logging::BULK_BYTES;
 use super::*;
 use crate::planted::{assert_catches, killed};
 use conclave_crypto::Digest;
+use conclave_protocol::version::ClusterVersion;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -104,7 +105,7 @@ fn crash_after_each_step() -> Result<(), String> {
             Step::SyncedBlock(bytes) => ledger.write(block(written, bytes), Durability::Synced),
             Step::Sync => ledger.sync(),
             Step::Idle => ledger.resume_log_if_idle(),
-            Step::RaiseFormat => ledger.raise_format(),
+            Step::RaiseFormat => ledger.raise_format(ClusterVersion::GOVERNED),
         }
         .expect("room");
         assert_eq!(ledger.syncs_by_flushing(), is_off, "step {index}");

@@ -326,7 +326,7 @@ impl RocksStorage {
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn is_copied(&self, replica: &PublicKey) -> Result<bool, StorageError> {
+    pub(crate) fn is_copied(&self, replica: &PublicKey) -> Result<bool, StorageError> {
         let writer = self.db.get(FACT_REPLICA).map_err(|e| self.failed("read", &e))?;
         Ok(writer.is_some_and(|writer| writer != replica.as_bytes()))
     }
@@ -352,19 +352,11 @@ impl RocksStorage {
         self.put(native)
     }
 
-    /// Raises the format to [`CONSENTED_FORMAT`], durably.
-    ///
-    /// # Errors
-    /// When the storage fails.
-    pub fn raise_format(&self) -> Result<(), StorageError> {
-        self.raise_format_for(ClusterVersion::GOVERNED)
-    }
-
     /// Raises the format, durably, so that releases without this cluster version refuse the instance.
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn raise_format_for(&self, version: ClusterVersion) -> Result<(), StorageError> {
+    pub(crate) fn raise_format(&self, version: ClusterVersion) -> Result<(), StorageError> {
         let format = conclave_ledger::blocks::format_of(version).to_be_bytes();
         let found = self.db.get(FACT_FORMAT).map_err(|e| self.failed("read", &e))?;
         if found.is_some_and(|found| found[..] >= format[..]) {

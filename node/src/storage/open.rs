@@ -234,7 +234,7 @@ impl RocksStorage {
     ///
     /// # Errors
     /// As [`Self::open_read_only`].
-    pub fn open_damaged(
+    pub(crate) fn open_damaged(
         kind: Kind,
         path: &Path,
         resources: &SharedResources,

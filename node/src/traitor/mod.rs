@@ -68,7 +68,7 @@ impl<M> TraitorMessage<M> {
 }
 
 /// The decision on a message that the honest half wants to send to one replica.
-pub enum TraitorVerdict<M = Message> {
+pub(crate) enum TraitorVerdict<M = Message> {
     /// The message is sent.
     Pass,
     /// The message is not sent.

@@ -31,7 +31,7 @@ impl AbuseBudget {
     }
 
     /// Charges a peer for an offence, whichever of its keys it uses.
-    pub fn spend_peer(&self, peer: ReplicaId, offence: Offence) {
+    pub(crate) fn spend_peer(&self, peer: ReplicaId, offence: Offence) {
         self.peers.lock().get(&peer).into_iter().flatten().for_each(|key| self.spend(key, offence));
     }
 

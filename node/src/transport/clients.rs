@@ -15,7 +15,6 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -51,10 +50,10 @@ impl fmt::Display for ConnectionId {
 }
 
 /// Decides whether a client's key may connect. Asked on the transport's thread: it must not block.
-pub type ClientRegistry = Arc<dyn Fn(&PublicKey) -> bool + Send + Sync>;
+pub(crate) type ClientRegistry = Arc<dyn Fn(&PublicKey) -> bool + Send + Sync>;
 
 /// The parts with which the endpoint is started.
-pub struct ClientEndpointConfig {
+pub(crate) struct ClientEndpointConfig {
     /// This replica.
     pub id: ReplicaId,
     /// This replica's key.
@@ -102,11 +101,11 @@ pub enum ClientEvent {
 }
 
 /// Receives the endpoint's events on the transport's thread: it must hand on and return, never wait.
-pub type ClientSink = Arc<dyn Fn(ClientEvent) + Send + Sync>;
+pub(crate) type ClientSink = Arc<dyn Fn(ClientEvent) + Send + Sync>;
 
 /// Starts endpoints for clients.
 #[derive(Debug)]
-pub struct ClientEndpoint;
+pub(crate) struct ClientEndpoint;
 
 /// A running endpoint. Clones are the same endpoint; all methods may be called from any thread and never wait.
 #[derive(Clone)]
@@ -155,7 +154,7 @@ impl ClientEndpoint {
     ///
     /// # Errors
     /// [`TransportError::Bind`] when the socket is refused, [`TransportError::Tls`] for the key.
-    pub fn start(
+    pub(crate) fn start(
         thread: &TransportThread,
         config: ClientEndpointConfig,
         words: Option<String>,
@@ -222,7 +221,8 @@ fn count_unknown(registry: ClientRegistry, refusals: &Arc<Refusals>) -> ClientRe
 
 impl ClientEndpointHandle {
     /// The address that the endpoint listens on.
-    pub fn local_address(&self) -> SocketAddr {
+    #[cfg(test)]
+    pub(crate) fn local_address(&self) -> std::net::SocketAddr {
         self.0.endpoint.address
     }
 
@@ -233,7 +233,10 @@ impl ClientEndpointHandle {
     }
 
     /// Queues several frames and wakes the transport once. Returns how many were not dropped.
-    pub fn reply_many(&self, replies: impl IntoIterator<Item = (ConnectionId, Bytes)>) -> usize {
+    pub(crate) fn reply_many(
+        &self,
+        replies: impl IntoIterator<Item = (ConnectionId, Bytes)>,
+    ) -> usize {
         let connections = self.0.connections.read();
         let mut queued = 0;
         let mut wake = false;
@@ -275,7 +278,7 @@ impl ClientEndpointHandle {
     }
 
     /// Queues a frame that the client must not miss. If the queue is full the connection is closed, and the client connects again.
-    pub fn reply_or_close(&self, to: ConnectionId, frame: Bytes) {
+    pub(crate) fn reply_or_close(&self, to: ConnectionId, frame: Bytes) {
         if !self.reply(to, frame) {
             self.close(to, CloseCode::TooSlow, "this client does not read its replies in time");
         }
@@ -297,7 +300,7 @@ impl ClientEndpointHandle {
 
     /// Sets the largest payload, in bytes, for connections that are made from now on. It is at most
     /// [`ClientLimits::inbound_bytes_max`]. A client that needs more than its connection allows has to connect again.
-    pub fn set_frame_max(&self, bytes: usize) {
+    pub(crate) fn set_frame_max(&self, bytes: usize) {
         self.0.frame_max.store(bytes, Ordering::Relaxed);
     }
 

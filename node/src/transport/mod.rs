@@ -46,15 +46,15 @@ use bytes::Bytes;
 use conclave_crypto::quic::tls::TlsError;
 
 pub use abuse::AbuseBudget;
-pub use clients::{
-    ClientEndpoint, ClientEndpointConfig, ClientEndpointHandle, ClientEvent, ConnectionId,
-};
+pub(crate) use clients::{ClientEndpoint, ClientEndpointConfig};
+pub use clients::{ClientEndpointHandle, ClientEvent, ConnectionId};
 pub use conclave_consensus::host::Offence;
 pub use counters::{ClientCounters, MeshCounters, PeerCounters};
 pub use inbound::Credit;
 pub(crate) use limits::client_frame_max;
 pub use limits::{ClassLimits, ClientLimits, HandshakeLimits, PeerLimits, Rate};
-pub use peers::{Peer, PeerEvent, PeerMesh, PeerMeshConfig, PeerMeshHandle};
+pub use peers::{Peer, PeerEvent, PeerMeshHandle};
+pub(crate) use peers::{PeerMesh, PeerMeshConfig};
 pub use port::Port;
 pub use thread::TransportThread;
 

@@ -25,7 +25,6 @@
 
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
@@ -76,7 +75,7 @@ pub struct Peer {
 }
 
 /// The parts with which a mesh is started.
-pub struct PeerMeshConfig {
+pub(crate) struct PeerMeshConfig {
     /// This replica.
     pub id: ReplicaId,
     /// This replica's key.
@@ -119,11 +118,11 @@ pub enum PeerEvent {
 }
 
 /// Receives the mesh's events on the transport's thread: it must hand on and return, never wait.
-pub type PeerSink = Arc<dyn Fn(PeerEvent) + Send + Sync>;
+pub(crate) type PeerSink = Arc<dyn Fn(PeerEvent) + Send + Sync>;
 
 /// Starts meshes.
 #[derive(Debug)]
-pub struct PeerMesh;
+pub(crate) struct PeerMesh;
 
 /// A running mesh. Clones are the same mesh; all methods may be called from any thread and never wait.
 #[derive(Clone)]
@@ -197,7 +196,7 @@ impl PeerMesh {
     ///
     /// # Errors
     /// [`TransportError::Bind`] when the socket is refused, [`TransportError::Tls`] for the key.
-    pub fn start(
+    pub(crate) fn start(
         thread: &TransportThread,
         config: PeerMeshConfig,
         sink: PeerSink,
@@ -270,7 +269,8 @@ fn allow_members(
 
 impl PeerMeshHandle {
     /// The address that the mesh listens on.
-    pub fn local_address(&self) -> SocketAddr {
+    #[cfg(test)]
+    pub(crate) fn local_address(&self) -> std::net::SocketAddr {
         self.0.endpoint.address
     }
 
@@ -319,7 +319,10 @@ impl PeerMeshHandle {
     }
 
     /// Queues several frames and wakes the transport once. Returns how many were not dropped.
-    pub fn send_many(&self, frames: impl IntoIterator<Item = (ReplicaId, Class, Bytes)>) -> usize {
+    pub(crate) fn send_many(
+        &self,
+        frames: impl IntoIterator<Item = (ReplicaId, Class, Bytes)>,
+    ) -> usize {
         let mut queued = 0;
         let mut wake = false;
         for (to, class, frame) in frames {
@@ -345,7 +348,7 @@ impl PeerMeshHandle {
     }
 
     /// Traffic by peer.
-    pub fn peer_counters(&self) -> BTreeMap<ReplicaId, PeerCounters> {
+    pub(crate) fn peer_counters(&self) -> BTreeMap<ReplicaId, PeerCounters> {
         let members = self.0.members.read();
         members.values().map(|member| (member.id, member.counters())).collect()
     }
@@ -396,7 +399,7 @@ impl PeerMeshHandle {
     }
 
     /// Closes the connections that lack this capability, and refuses them from now on. Their peers log the reason.
-    pub fn require_capability(&self, capability: Capability, reason: &str) {
+    pub(crate) fn require_capability(&self, capability: Capability, reason: &str) {
         *self.0.required.write() = Some((capability, reason.to_owned()));
         for member in self.0.members.read().values() {
             member.close_if(|live| !live.version.supports(capability), CloseCode::Version, reason);
@@ -404,7 +407,7 @@ impl PeerMeshHandle {
     }
 
     /// Sets the difference of clocks from which on a warning is logged, in milliseconds.
-    pub fn set_clock_window_ms(&self, window_ms: u64) {
+    pub(crate) fn set_clock_window_ms(&self, window_ms: u64) {
         self.0.clock_window_ms.store(window_ms, Ordering::Relaxed);
     }
 

@@ -40,7 +40,7 @@ impl Port {
 
     /// Size of the socket's buffers, bytes, if the kernel gave less than half of what it was asked for.
     #[must_use]
-    pub fn small_buffers(&self) -> Option<u64> {
+    pub(crate) fn small_buffers(&self) -> Option<u64> {
         self.small_buffers
     }
 

@@ -85,7 +85,7 @@ pub fn garbage(random: &mut Random) -> Signature {
 
 /// A request in the name of some client of the genesis, which never signed it.
 #[must_use]
-pub fn request_of(context: &mut TraitorContext<'_>, number: u64) -> SignedRequest {
+pub(crate) fn request_of(context: &mut TraitorContext<'_>, number: u64) -> SignedRequest {
     let victim = context.random.index(context.genesis.clients.len());
     let client = context.genesis.clients[victim].key;
     let body = RequestBody::Submit {

@@ -18,7 +18,7 @@ use conclave_protocol::types::Timestamp;
 
 /// A block with other results, which fits wherever the true one does.
 #[must_use]
-pub fn with_other_results(header: &BlockHeader) -> BlockHeader {
+pub(crate) fn with_other_results(header: &BlockHeader) -> BlockHeader {
     BlockHeader { results_root: Digest::from_bytes([1; 32]), ..header.clone() }
 }
 
@@ -37,7 +37,7 @@ pub fn misplaced(inside: &BlockHeader, end: &BlockHeader) -> [(&'static str, Blo
 
 /// The true end of an epoch with another state, certified by a quorum of that epoch's `members`.
 #[must_use]
-pub fn with_other_state(end: &EpochLink, members: &[Member]) -> TransferTarget {
+pub(crate) fn with_other_state(end: &EpochLink, members: &[Member]) -> TransferTarget {
     let state_root = Digest::from_bytes([1; 32]);
     let checkpoint = Checkpoint { state_root, ..end.certificate.checkpoint.clone() };
     let vote = |member: &Member| {

@@ -83,7 +83,7 @@ impl ClientContext<'_> {
 }
 
 /// A hostile client and its connection.
-pub struct HostileClient {
+pub(crate) struct HostileClient {
     /// The client's number, to which its connection and its key belong.
     pub index: u16,
     mind: Box<dyn Hostile>,
@@ -93,18 +93,18 @@ pub struct HostileClient {
 impl HostileClient {
     /// A client of this number that acts as `mind` says.
     #[must_use]
-    pub fn new(index: u16, mind: Box<dyn Hostile>, random: Random) -> Self {
+    pub(crate) fn new(index: u16, mind: Box<dyn Hostile>, random: Random) -> Self {
         Self { index, mind, random }
     }
 
     /// Lets the client act, and returns the time until the next call, in microseconds.
-    pub fn tick(&mut self, fabric: &mut Fabric) -> u64 {
+    pub(crate) fn tick(&mut self, fabric: &mut Fabric) -> u64 {
         self.act(fabric, |mind, context| mind.tick(context));
         self.random.between(10_000, 100_000)
     }
 
     /// Passes a replica's frame to the client.
-    pub fn frame(&mut self, fabric: &mut Fabric, from: u16, bytes: &[u8]) {
+    pub(crate) fn frame(&mut self, fabric: &mut Fabric, from: u16, bytes: &[u8]) {
         if let Ok(frame) = wire::decode::<NodeFrame>(bytes, wire::FRAME_BYTES_MAX) {
             self.act(fabric, |mind, context| mind.answered(context, ReplicaId(from), &frame));
         }

@@ -82,7 +82,8 @@ mod void_supplier;
 mod vote_equivocator;
 mod vote_keeper;
 
-pub use hostile::{ClientContext, Hostile, HostileClient};
+pub(crate) use hostile::HostileClient;
+pub use hostile::{ClientContext, Hostile};
 pub use traitor::{Adversary, SendVerdict, Traitor, TraitorContext};
 
 use super::random::Random;
@@ -132,23 +133,23 @@ pub fn of_members() -> Vec<Attack> {
 
 /// Attacks on bundles. Only seeds that switch draw them.
 #[must_use]
-pub fn of_bundles() -> Vec<Attack> {
+pub(crate) fn of_bundles() -> Vec<Attack> {
     bundle_forgers::attacks()
 }
 
 /// Attacks on pages, feeds and leases. Only seeds whose clients coordinate draw them.
 #[must_use]
-pub fn of_coordination() -> Vec<Attack> {
+pub(crate) fn of_coordination() -> Vec<Attack> {
     [page_liar::attacks(), feed_liar::attacks(), lease_liar::attacks()].concat()
 }
 
 /// The names of the attacks on view changes, which Tendermint does not have.
-pub const ON_VIEWS: [&str; 4] =
+pub(crate) const ON_VIEWS: [&str; 4] =
     ["view-change-liar", "new-view-liar", "kept-view-change", "lone-suspect"];
 
 /// Attacks on polkas and locks. Only seeds of Tendermint draw them.
 #[must_use]
-pub fn of_tendermint() -> Vec<Attack> {
+pub(crate) fn of_tendermint() -> Vec<Attack> {
     vec![
         hidden_polka::attack(),
         lone_vote::attack(),

@@ -241,14 +241,14 @@ impl TraitorContext<'_> {
     }
 
     /// Sends a message after `after_ms` milliseconds, unless it has no counterpart in the cluster's protocol.
-    pub fn send_later(&mut self, to: ReplicaId, message: &Message, after_ms: u64) {
+    pub(crate) fn send_later(&mut self, to: ReplicaId, message: &Message, after_ms: u64) {
         if let Some(frame) = self.encode(message) {
             self.send_frame_later(to, frame, after_ms);
         }
     }
 
     /// Sends a frame of the cluster's protocol after `after_ms` milliseconds.
-    pub fn send_frame_later(&mut self, to: ReplicaId, frame: Vec<u8>, after_ms: u64) {
+    pub(crate) fn send_frame_later(&mut self, to: ReplicaId, frame: Vec<u8>, after_ms: u64) {
         let bytes = Arc::new(frame);
         self.deeds.push(Deed::Peer { to: to.0, bulk: false, bytes, after: after_ms * 1000 });
     }
@@ -293,18 +293,23 @@ impl TraitorContext<'_> {
     }
 
     /// Sends a message of state transfer.
-    pub fn send_transfer(&mut self, to: ReplicaId, message: &TransferMessage) {
+    pub(crate) fn send_transfer(&mut self, to: ReplicaId, message: &TransferMessage) {
         self.send_transfer_later(to, message, 0);
     }
 
     /// Sends a message of state transfer after `after_ms` milliseconds.
-    pub fn send_transfer_later(&mut self, to: ReplicaId, message: &TransferMessage, after_ms: u64) {
+    pub(crate) fn send_transfer_later(
+        &mut self,
+        to: ReplicaId,
+        message: &TransferMessage,
+        after_ms: u64,
+    ) {
         let bytes = Arc::new(message.encode());
         self.deeds.push(Deed::Peer { to: to.0, bulk: true, bytes, after: after_ms * 1000 });
     }
 
     /// Acknowledges no frame from now on.
-    pub fn withhold_acknowledgements(&mut self) {
+    pub(crate) fn withhold_acknowledgements(&mut self) {
         self.deeds.push(Deed::Withhold);
     }
 
@@ -331,18 +336,18 @@ impl TraitorContext<'_> {
     }
 
     /// Keeps a copy of its disks as they are.
-    pub fn copy_disks(&mut self) {
+    pub(crate) fn copy_disks(&mut self) {
         self.deeds.push(Deed::CopyDisks);
     }
 
     /// Puts the copy back, of the journal alone or of both disks, and starts the replica from it. Only
     /// [`Adversary::tick`] may call this: during every other call the honest half is in the middle of a step.
-    pub fn restore_disks(&mut self, both: bool) {
+    pub(crate) fn restore_disks(&mut self, both: bool) {
         self.deeds.push(Deed::RestoreDisks { both });
     }
 
     /// Sets by how many milliseconds its wall clock is ahead of the true time.
-    pub fn set_clock(&mut self, skew_ms: i64) {
+    pub(crate) fn set_clock(&mut self, skew_ms: i64) {
         self.deeds.push(Deed::Clock { skew_ms });
     }
 }
@@ -403,7 +408,7 @@ impl Traitor {
 
     /// A traitor that plays the attacks of these names.
     #[must_use]
-    pub fn playing(random: &mut Random, names: &[&str]) -> Self {
+    pub(crate) fn playing(random: &mut Random, names: &[&str]) -> Self {
         let adversaries = names.iter().filter_map(|name| match named(name)?.make {
             Make::Replica(make) => Some(make(random)),
             Make::Client(_) => None,

@@ -92,13 +92,13 @@ impl Epochs {
 
     /// The fewest voters that any epoch had.
     #[must_use]
-    pub fn fewest_voters(&self) -> usize {
+    pub(crate) fn fewest_voters(&self) -> usize {
         self.voters.iter().map(|voters| voters.members().len()).min().unwrap_or(0)
     }
 
     /// The smallest quorum that any epoch had.
     #[must_use]
-    pub fn smallest_quorum(&self) -> usize {
+    pub(crate) fn smallest_quorum(&self) -> usize {
         (0..self.voters.len() as u64).map(|epoch| self.quorum(Epoch(epoch))).min().unwrap_or(0)
     }
 

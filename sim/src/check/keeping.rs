@@ -10,11 +10,11 @@ pub const NAME: &str = "a healthy cluster keeps its primary";
 
 /// Attackers that must not bring about a view change either: a client that asks for no more than others do, and liars
 /// that vote and propose as correct replicas do.
-pub const MODEST: [&str; 3] = ["backup-replayer", "outsider", "consent-splitter"];
+pub(crate) const MODEST: [&str; 3] = ["backup-replayer", "outsider", "consent-splitter"];
 
 /// Whether a view may change at a time of the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stability {
+pub(crate) enum Stability {
     /// Views may always change: somebody lies or floods to the end, disks are slower than the timeouts, or the run ends
     /// as soon as its faults are overcome.
     Never,
@@ -32,7 +32,7 @@ impl Stability {
     ///
     /// # Errors
     /// If no view may change.
-    pub fn broken(self, overload: bool) -> Result<(), String> {
+    pub(crate) fn broken(self, overload: bool) -> Result<(), String> {
         match self {
             Self::Since(since) if !overload => {
                 Err(format!("a view changes though nothing is wrong since {} ms", since / 1000))

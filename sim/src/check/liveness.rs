@@ -10,7 +10,7 @@ use conclave_client_core::client_session::RESEND_WAIT_MAX_MS;
 pub const GRACE_MS: u64 = 2_000;
 
 /// The largest factor by which timeouts exceed the learned one.
-pub const TIMEOUT_GROWTH_MAX: u64 = 8;
+pub(crate) const TIMEOUT_GROWTH_MAX: u64 = 8;
 
 /// How long an answer may take, milliseconds.
 #[must_use]

@@ -334,24 +334,24 @@ impl Roles {
 
     /// Whether this replica keeps to the protocol.
     #[must_use]
-    pub fn is_correct(&self, replica: u16) -> bool {
+    pub(crate) fn is_correct(&self, replica: u16) -> bool {
         !self.traitors.contains(&replica)
     }
 
     /// Replicas that lie, and those whose disks were ever lost.
-    pub fn unreliable(&self) -> impl Iterator<Item = u16> + '_ {
+    pub(crate) fn unreliable(&self) -> impl Iterator<Item = u16> + '_ {
         self.traitors.union(&self.forgetful).copied()
     }
 
     /// Whether this replica is correct and its ledger is undamaged.
     #[must_use]
-    pub fn is_sound(&self, replica: u16) -> bool {
+    pub(crate) fn is_sound(&self, replica: u16) -> bool {
         self.is_correct(replica) && !self.damaged.contains(&replica)
     }
 
     /// Whether this replica is correct and the blocks that it executes are right, even if its state root is not.
     #[must_use]
-    pub fn has_right_results(&self, replica: u16) -> bool {
+    pub(crate) fn has_right_results(&self, replica: u16) -> bool {
         self.is_sound(replica) || (self.is_correct(replica) && self.miscomputing.contains(&replica))
     }
 
@@ -554,7 +554,7 @@ impl Checks {
     }
 
     /// The roles, some of which change during a run.
-    pub fn roles_mut(&mut self) -> &mut Roles {
+    pub(crate) fn roles_mut(&mut self) -> &mut Roles {
         &mut self.roles
     }
 

@@ -28,7 +28,7 @@ impl UncheckedBlocks {
 
     /// Whether it did so with a block that no sound ledger has.
     #[must_use]
-    pub fn has_wrong(&self, replica: u16) -> bool {
+    pub(crate) fn has_wrong(&self, replica: u16) -> bool {
         self.below_a_state.get(&replica).is_some_and(|hashes| !hashes.is_subset(&self.right))
     }
 

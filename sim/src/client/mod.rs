@@ -193,7 +193,7 @@ impl Client {
 
     /// The client whose key it uses.
     #[must_use]
-    pub fn key_holder(&self) -> u16 {
+    pub(crate) fn key_holder(&self) -> u16 {
         self.habit.load.key.unwrap_or(self.index)
     }
 
@@ -205,7 +205,7 @@ impl Client {
 
     /// Since when it has waited for its session, microseconds.
     #[must_use]
-    pub fn opens_since(&self) -> Option<u64> {
+    pub(crate) fn opens_since(&self) -> Option<u64> {
         self.opens_since
     }
 
@@ -223,7 +223,7 @@ impl Client {
 
     /// Whether it has nothing left to ask or to wait for.
     #[must_use]
-    pub fn is_content(&self) -> bool {
+    pub(crate) fn is_content(&self) -> bool {
         self.left == 0 && self.asked.is_empty() && self.reads.is_content()
     }
 
@@ -235,41 +235,41 @@ impl Client {
 
     /// Since when its open session has waited for the oldest answer, microseconds.
     #[must_use]
-    pub fn writes_since(&self) -> Option<u64> {
+    pub(crate) fn writes_since(&self) -> Option<u64> {
         let called = self.asked.values().next().filter(|_| self.opens_since.is_none())?.called;
         Some(called.max(self.opened_at))
     }
 
     /// Whether it waits for a large request.
     #[must_use]
-    pub fn awaits_large(&self) -> bool {
+    pub(crate) fn awaits_large(&self) -> bool {
         self.asked.values().any(|asked| asked.is_large)
     }
 
     /// The requests that its session has sent and that have no reply, if all are large.
     #[must_use]
-    pub fn large_in_flight(&self) -> usize {
+    pub(crate) fn large_in_flight(&self) -> usize {
         let session = self.core.session().filter(|_| self.habit.load.value_bytes > 0);
         session.map_or(0, |session| session.outstanding())
     }
 
     /// The large requests that it has sent.
     #[must_use]
-    pub fn large_requests(&self) -> u64 {
+    pub(crate) fn large_requests(&self) -> u64 {
         self.wiretap.large_requests
     }
 
     /// Whether it has waited at least `long` for something, or got an answer at `lately` or later for which it had to
     /// wait. Microseconds.
     #[must_use]
-    pub fn had_to_wait(&self, now: u64, long: u64, lately: u64) -> bool {
+    pub(crate) fn had_to_wait(&self, now: u64, long: u64, lately: u64) -> bool {
         let since = self.waits_since().into_iter().chain(self.opens_since).min();
         since.is_some_and(|since| now >= since + long)
             || self.long_waits.iter().any(|(at, waited)| *at >= lately && *waited >= long)
     }
 
     /// Lets it make `more` further requests.
-    pub fn ask_for(&mut self, fabric: &mut Fabric, more: u64) {
+    pub(crate) fn ask_for(&mut self, fabric: &mut Fabric, more: u64) {
         self.left += more;
         self.reads.ask_for(more);
         self.coordinator.iter_mut().for_each(|coordinator| coordinator.ask_for(more));
@@ -278,7 +278,7 @@ impl Client {
     }
 
     /// Makes its further requests small, and their callers patient.
-    pub fn heal(&mut self, fabric: &mut Fabric, history: &mut History) {
+    pub(crate) fn heal(&mut self, fabric: &mut Fabric, history: &mut History) {
         let load = self.habit.load;
         self.habit.load = Load { value_bytes: 0, timeout: None, ..load };
         if load.exits {
@@ -299,13 +299,13 @@ impl Client {
 
     /// Whether it knows this voter by another key.
     #[must_use]
-    pub fn expects_another_key(&self, replica: u16, key: &PublicKey) -> bool {
+    pub(crate) fn expects_another_key(&self, replica: u16, key: &PublicKey) -> bool {
         let mut members = self.core.members().members().iter();
         members.any(|member| member.id.0 == replica && member.key != *key)
     }
 
     /// Handles a frame of another key than it expects at this replica's address. It takes only what proves itself.
-    pub fn strangers_frame(
+    pub(crate) fn strangers_frame(
         &mut self,
         fabric: &mut Fabric,
         history: &mut History,

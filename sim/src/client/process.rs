@@ -69,7 +69,7 @@ impl Client {
 
     /// Whether its next connection to this replica is the first of a new process.
     #[must_use]
-    pub fn is_new_to(&self, replica: u16) -> bool {
+    pub(crate) fn is_new_to(&self, replica: u16) -> bool {
         self.unconnected.contains(&replica)
     }
 

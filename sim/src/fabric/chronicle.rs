@@ -112,7 +112,7 @@ impl Chronicle {
 
     /// Whether the cluster has made its last switch.
     #[must_use]
-    pub fn has_newest_version(&self) -> bool {
+    pub(crate) fn has_newest_version(&self) -> bool {
         self.roster.configuration.has(ClusterVersion::NEWEST)
     }
 

@@ -38,7 +38,7 @@ pub type Frame = Arc<Vec<u8>>;
 pub type End = usize;
 
 /// The wall clock when a run begins, milliseconds.
-pub const BEGAN_MS: u64 = 1_700_000_000_000;
+pub(crate) const BEGAN_MS: u64 = 1_700_000_000_000;
 
 /// The reason for which a thread of a replica's process runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -172,7 +172,7 @@ impl Conditions {
 
     /// Whether every frame arrives once, and soon.
     #[must_use]
-    pub fn are_fair(&self) -> bool {
+    pub(crate) fn are_fair(&self) -> bool {
         self.loss + self.duplicates + self.reordered == 0 && self.delay.1 <= 8_000
     }
 }
@@ -214,7 +214,7 @@ impl Links {
     }
 
     /// Cuts or restores one direction.
-    pub fn set_cut(&mut self, from: End, to: End, cut: bool) {
+    pub(crate) fn set_cut(&mut self, from: End, to: End, cut: bool) {
         self.cut[from * self.ends + to] = cut;
     }
 
@@ -225,7 +225,7 @@ impl Links {
     }
 
     /// From now on replicas exchange frames only after [`Self::set_connected`].
-    pub fn connect_only_known(&mut self) {
+    pub(crate) fn connect_only_known(&mut self) {
         self.connected = Some(BTreeSet::new());
     }
 
@@ -255,12 +255,12 @@ impl Links {
     }
 
     /// Puts two ends further apart for good, by microseconds.
-    pub fn move_apart(&mut self, one: End, other: End, by: u64) {
+    pub(crate) fn move_apart(&mut self, one: End, other: End, by: u64) {
         self.far.extend([((one, other), by), ((other, one), by)]);
     }
 
     /// Repairs all links.
-    pub fn mend(&mut self) {
+    pub(crate) fn mend(&mut self) {
         self.cut.fill(false);
         self.slow.clear();
         self.votes_only_to = None;
@@ -431,13 +431,13 @@ impl Fabric {
 
     /// When the last of the replicas' frames in flight arrives; now, if there is none.
     #[must_use]
-    pub fn last_arrival(&self) -> u64 {
+    pub(crate) fn last_arrival(&self) -> u64 {
         let frames = self.queue.iter().filter(|it| matches!(it.event, Event::Peer { .. }));
         frames.map(|it| it.at).max().unwrap_or(self.now)
     }
 
     /// Takes the next event, and moves the time on to it.
-    pub fn next_event(&mut self) -> Option<Event> {
+    pub(crate) fn next_event(&mut self) -> Option<Event> {
         let Scheduled { at, order, event } = self.queue.pop()?;
         self.now = at;
         self.trace.fold(at);
@@ -459,7 +459,7 @@ impl Fabric {
 
     /// The end of links that belongs to a client.
     #[must_use]
-    pub fn client_end(&self, client: u16) -> End {
+    pub(crate) fn client_end(&self, client: u16) -> End {
         usize::from(self.n) + usize::from(client)
     }
 

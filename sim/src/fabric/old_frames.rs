@@ -21,7 +21,7 @@ pub struct OldFrames {
 
 impl OldFrames {
     /// Keeps frames from now on.
-    pub fn start_keeping(&mut self) {
+    pub(crate) fn start_keeping(&mut self) {
         self.is_keeping = true;
     }
 

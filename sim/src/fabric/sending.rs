@@ -18,7 +18,7 @@ impl Fabric {
     }
 
     /// Limits only what a replica receives from its peers, or from one of them.
-    pub fn limit_link(&mut self, from: Option<End>, to: End, bytes_per_ms: u64) {
+    pub(crate) fn limit_link(&mut self, from: Option<End>, to: End, bytes_per_ms: u64) {
         let senders = from.map_or(0..End::from(self.n), |from| from..from + 1);
         self.uplinks.insert(Uplinks::new(bytes_per_ms)).downlink = Some((senders, to));
     }
@@ -36,7 +36,7 @@ impl Fabric {
     }
 
     /// As [`Self::send_peer`]. The transmission ends when the frame is acknowledged or lost.
-    pub fn transmit_peer(
+    pub(crate) fn transmit_peer(
         &mut self,
         (from, to): (u16, u16),
         bulk: bool,
@@ -63,7 +63,7 @@ impl Fabric {
     }
 
     /// Delivers the old frames once more, whatever has happened to their senders and links since.
-    pub fn deliver_old_frames(&mut self) {
+    pub(crate) fn deliver_old_frames(&mut self) {
         for (from, to, bytes) in self.old_frames.all() {
             let after = self.random.below(Conditions::GOOD.delay.1);
             self.schedule(after, Event::Peer { from, to, bulk: false, bytes });
@@ -76,7 +76,7 @@ impl Fabric {
     }
 
     /// As [`Self::send_ask`]. The transmission ends when the frame is acknowledged or lost.
-    pub fn transmit_ask(
+    pub(crate) fn transmit_ask(
         &mut self,
         client: u16,
         to: u16,
@@ -88,7 +88,7 @@ impl Fabric {
     }
 
     /// Sends an answer to a client.
-    pub fn send_answer(&mut self, from: u16, client: u16, bytes: &Frame) {
+    pub(crate) fn send_answer(&mut self, from: u16, client: u16, bytes: &Frame) {
         let (to, bytes) = (self.client_end(client), Arc::clone(bytes));
         self.travel(Parcel {
             from: from.into(),
@@ -109,7 +109,7 @@ impl Fabric {
     }
 
     /// Notes whether a replica's process runs. Its connections end with it.
-    pub fn set_running(&mut self, id: u16, runs: bool) {
+    pub(crate) fn set_running(&mut self, id: u16, runs: bool) {
         let end = End::from(id);
         if runs {
             self.down.remove(&end);
@@ -124,7 +124,7 @@ impl Fabric {
 
     /// Whether the keep-alives of these replicas reach each other.
     #[must_use]
-    pub fn reach_each_other(&self, one: u16, other: u16) -> bool {
+    pub(crate) fn reach_each_other(&self, one: u16, other: u16) -> bool {
         let (from, to) = (End::from(one), End::from(other));
         let is_cut = self.links.is_cut(from, to) || self.links.is_cut(to, from);
         !is_cut && !self.down.contains(&to) && self.links.are_connected(one, other)
@@ -139,19 +139,19 @@ impl Fabric {
 
     /// The shortest round trip that the connection of the replica `id` to this peer reports.
     #[must_use]
-    pub fn round_trip_to(&self, id: u16, peer: u16) -> u64 {
+    pub(crate) fn round_trip_to(&self, id: u16, peer: u16) -> u64 {
         let added = self.links.far.get(&(id.into(), peer.into())).map_or(0, |by| 2 * by / 1000);
         let feigned = if id == 0 && self.feigns_distance == Some(peer) { FEIGNED_MS } else { 0 };
         self.round_trip_ms + added + feigned
     }
 
     /// From now on this replica acknowledges nothing that it receives.
-    pub fn withhold_acknowledgements(&mut self, id: u16) {
+    pub(crate) fn withhold_acknowledgements(&mut self, id: u16) {
         self.withheld.entry(id.into()).or_default();
     }
 
     /// Drops the frames in flight between a client and a replica, whose connection has ended.
-    pub fn end_connection(&mut self, client: u16, replica: u16) {
+    pub(crate) fn end_connection(&mut self, client: u16, replica: u16) {
         self.queue.retain(|it| match it.event {
             Event::Ask { client: of, to: at, .. } | Event::Answer { from: at, client: of, .. } => {
                 (of, at) != (client, replica)

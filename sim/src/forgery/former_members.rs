@@ -45,7 +45,7 @@ pub fn replies(genesis: &Genesis, members: &[u16], request: Digest) -> Vec<Block
 
 /// A receipt of a later block and epoch than this one, which f+1 members of the genesis attest.
 #[must_use]
-pub fn receipt_above(genesis: &Genesis, pin: &Receipt) -> Receipt {
+pub(crate) fn receipt_above(genesis: &Genesis, pin: &Receipt) -> Receipt {
     let mut forged = pin.clone();
     let header = &mut forged.header;
     header.height = header.height.plus(100);

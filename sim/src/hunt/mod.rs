@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// One seed in this many is run twice.
-pub const SAMPLED: u64 = 50;
+pub(crate) const SAMPLED: u64 = 50;
 
 /// Failing seeds that are kept. With this many the hunt ends.
 pub const FINDINGS_MAX: usize = 50;

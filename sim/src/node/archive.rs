@@ -13,7 +13,7 @@ const PERIOD_MS: u64 = 700;
 /// An archive that is often down.
 #[derive(Default)]
 pub struct Archive {
-    pub(super) clearance: Arc<PruneGate>,
+    pub(super) prune_gate: Arc<PruneGate>,
     /// The floor that it has granted last.
     pub(super) granted: Sequence,
 }
@@ -22,9 +22,9 @@ impl Archive {
     /// Reads back what the replica wants to prune, if the store is up.
     pub(super) fn tick(&mut self, now_ms: u64) {
         let is_up = (now_ms / PERIOD_MS) % 3 != 1;
-        if let Some(wanted) = self.clearance.wanted().filter(|_| is_up) {
+        if let Some(wanted) = self.prune_gate.wanted().filter(|_| is_up) {
             self.granted = Sequence(wanted.0 - wanted.0 % SEGMENT_BLOCKS);
-            self.clearance.grant(self.granted);
+            self.prune_gate.grant(self.granted);
         }
     }
 }

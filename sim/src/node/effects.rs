@@ -61,7 +61,7 @@ impl<E: Simulated> Node<E> {
     }
 
     /// Decodes a frame of an authenticated peer with the context that the last step left, and queues the message.
-    pub fn peer_frame(&mut self, fabric: &mut Fabric, from: u16, bytes: &[u8]) {
+    pub(crate) fn peer_frame(&mut self, fabric: &mut Fabric, from: u16, bytes: &[u8]) {
         let Some(process) = &mut self.process else { return };
         let _ = simulation::take_verifications();
         let decoded = E::decode(&process.decode_context, ReplicaId(from), bytes);

@@ -26,7 +26,7 @@ const REQUESTS_MAX: usize = 8192;
 
 impl<E: Simulated> Node<E> {
     /// Takes in a client's connection in place of its last one. Returns false if there is no process to connect to.
-    pub fn client_up(&mut self, client: u16, id: ClientId, boot: u64) -> bool {
+    pub(crate) fn client_up(&mut self, client: u16, id: ClientId, boot: u64) -> bool {
         match &mut self.process {
             Some(process) if process.boot == boot => {
                 process.feeds.close(client);
@@ -40,7 +40,7 @@ impl<E: Simulated> Node<E> {
     }
 
     /// Handles one frame of an authenticated client.
-    pub fn client_frame(&mut self, fabric: &mut Fabric, client: u16, frame: &[u8]) {
+    pub(crate) fn client_frame(&mut self, fabric: &mut Fabric, client: u16, frame: &[u8]) {
         let Some(process) = &self.process else { return };
         let Some(&id) = process.clients.get(&client) else { return };
         kinds::note_from_client(frame);

@@ -321,7 +321,7 @@ impl<E: Simulated> Node<E> {
 
     /// Whether it counts as one of the f: it lies, or its disks do not hold what they should.
     #[must_use]
-    pub fn is_faulty(&self) -> bool {
+    pub(crate) fn is_faulty(&self) -> bool {
         self.traitor.is_some() || self.lost.is_some() || self.owed.is_some() || self.flipped
     }
 
@@ -369,7 +369,7 @@ impl<E: Simulated> Node<E> {
     }
 
     /// Removes a peer that is gone or refused, so that the replica does not ask it for state.
-    pub fn lost_peer(&mut self, peer: u16) {
+    pub(crate) fn lost_peer(&mut self, peer: u16) {
         if let Some(process) = &mut self.process {
             process.transfer.remove_peer(ReplicaId(peer));
         }
@@ -388,7 +388,7 @@ impl<E: Simulated> Node<E> {
     }
 
     /// Fills its disks until then, microseconds, or makes room on them.
-    pub fn set_full(&mut self, until: Option<u64>) {
+    pub(crate) fn set_full(&mut self, until: Option<u64>) {
         self.full_until = until;
         self.ledger.set_full(until.is_some());
     }
@@ -399,7 +399,7 @@ impl<E: Simulated> Node<E> {
     }
 
     /// Ends all its faults.
-    pub fn heal(&mut self, now: u64, skew_ms: i64) {
+    pub(crate) fn heal(&mut self, now: u64, skew_ms: i64) {
         self.set_full(None);
         self.ledger.fail_never();
         self.power = None;
@@ -412,13 +412,13 @@ impl<E: Simulated> Node<E> {
     }
 
     /// Copies both disks, as a backup would, unnoticed damage included.
-    pub fn copy_disks(&mut self) {
+    pub(crate) fn copy_disks(&mut self) {
         self.copy = Some((self.journal.clone(), self.ledger.copy(), self.flipped));
     }
 
     /// Whether there is a copy of its disks.
     #[must_use]
-    pub fn has_copy(&self) -> bool {
+    pub(crate) fn has_copy(&self) -> bool {
         self.copy.is_some()
     }
 
@@ -435,7 +435,7 @@ impl<E: Simulated> Node<E> {
     }
 
     /// Loses the journal, and with `ledger` the ledger too. The process has to be down.
-    pub fn lose_journal(&mut self, ledger: bool) {
+    pub(crate) fn lose_journal(&mut self, ledger: bool) {
         self.journal.lose();
         if ledger {
             self.owe();
@@ -654,7 +654,7 @@ impl<E: Simulated> Node<E> {
             writes: VecDeque::new(),
             transfer: transfer_of::<E>(fabric, id, Arc::clone(&self.ledger), reader.clone())
                 .with_retention(self.retention)
-                .with_clearance(self.archive.as_ref().map(|it| it.clearance.clone())),
+                .with_prune_gate(self.archive.as_ref().map(|it| it.prune_gate.clone())),
             background: BackgroundHost::new(Arc::clone(&self.ledger), reader.clone()),
             accusations: reader.accusations().expect("memory can be read"),
             feeds: Feeds::new(reader.clone()),

@@ -94,7 +94,7 @@ impl<E: Simulated> Node<E> {
     }
 
     /// Lets the traitor act. Called every ten milliseconds.
-    pub fn traitor_tick(&mut self, fabric: &mut Fabric) {
+    pub(crate) fn traitor_tick(&mut self, fabric: &mut Fabric) {
         let _ = self.as_traitor(fabric, |adversaries, context| {
             for mind in adversaries {
                 mind.tick(context);
@@ -110,7 +110,12 @@ impl<E: Simulated> Node<E> {
     }
 
     /// Shows the traitor a peer's frame, and returns whether the honest half sees it.
-    pub fn traitor_receives(&mut self, fabric: &mut Fabric, from: u16, bytes: &[u8]) -> bool {
+    pub(crate) fn traitor_receives(
+        &mut self,
+        fabric: &mut Fabric,
+        from: u16,
+        bytes: &[u8],
+    ) -> bool {
         let message = translation::decode(E::PROTOCOL, bytes);
         let from = ReplicaId(from);
         let sees = self.as_traitor(fabric, |adversaries, context| {
@@ -126,7 +131,12 @@ impl<E: Simulated> Node<E> {
     }
 
     /// Shows the traitor a client's frame, and returns whether the honest half sees it.
-    pub fn traitor_is_asked(&mut self, fabric: &mut Fabric, client: u16, bytes: &[u8]) -> bool {
+    pub(crate) fn traitor_is_asked(
+        &mut self,
+        fabric: &mut Fabric,
+        client: u16,
+        bytes: &[u8],
+    ) -> bool {
         let frame = wire::decode::<ClientFrame>(bytes, wire::FRAME_BYTES_MAX).ok();
         let sees = self.as_traitor(fabric, |adversaries, context| {
             adversaries.iter_mut().all(|mind| mind.asked(context, client, frame.as_ref()))

@@ -40,7 +40,7 @@ pub(crate) fn transfer_of<E: Simulated>(
 
 impl<E: Simulated> Node<E> {
     /// Handles a frame on the channel of state transfer.
-    pub fn transfer_frame(&mut self, fabric: &mut Fabric, from: u16, bytes: &[u8]) {
+    pub(crate) fn transfer_frame(&mut self, fabric: &mut Fabric, from: u16, bytes: &[u8]) {
         let Ok(message) = TransferMessage::decode(bytes) else {
             return self.charge(fabric, &keys::replica(from).public(), Offence::Broken);
         };

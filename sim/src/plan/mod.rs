@@ -298,7 +298,7 @@ impl Plan {
 
     /// Whether nothing happens but the requests of correct clients, and what the story brings about.
     #[must_use]
-    pub fn has_only_a_story(&self) -> bool {
+    pub(crate) fn has_only_a_story(&self) -> bool {
         let has_attackers = !self.traitors.is_empty() || !self.hostile.is_empty();
         let asks_for_changes =
             self.story.as_ref().is_some_and(|(it, _)| story::changes_members(it.name));

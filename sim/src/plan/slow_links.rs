@@ -36,7 +36,7 @@ pub struct Bandwidth {
 impl Bandwidth {
     /// The time in which a leader sends one large value to all its peers.
     #[must_use]
-    pub fn broadcast_ms(self, replicas: u16) -> u64 {
+    pub(crate) fn broadcast_ms(self, replicas: u16) -> u64 {
         self.value_bytes as u64 * u64::from(replicas - 1) / self.bytes_per_ms
     }
 }

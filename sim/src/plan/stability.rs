@@ -15,7 +15,7 @@ pub(crate) fn overload_after(plan: &Plan) -> u64 {
 impl Stability {
     /// Returns the state in which a run of this plan begins.
     #[must_use]
-    pub fn of(plan: &Plan) -> Self {
+    pub(crate) fn of(plan: &Plan) -> Self {
         let modest = plan.hostile.iter().all(|name| MODEST.contains(name));
         let sound = plan.is_quiet();
         let joiners_lie = plan.members.iter().flat_map(|it| &it.spares).any(|it| !it.is_empty());

@@ -133,7 +133,7 @@ pub const ALL: &[StoryEntry] =
     &[forgets_twice::TALE, two_certificates::TALE, claimed_state::TALE, liar_leads::TALE];
 
 /// The stories of PBFT that long seeds tell only on request.
-pub const UNDRAWN: &[StoryEntry] = &[
+pub(crate) const UNDRAWN: &[StoryEntry] = &[
     newer_snapshot::TALE,
     damage_below_a_gap::TALE,
     split_ledgers::TALE,
@@ -142,7 +142,7 @@ pub const UNDRAWN: &[StoryEntry] = &[
 ];
 
 /// All stories of Raft. Long seeds draw the first only.
-pub const OF_RAFT: &[StoryEntry] = &[elections::TALE, figure_8::TALE, old_replies::TALE];
+pub(crate) const OF_RAFT: &[StoryEntry] = &[elections::TALE, figure_8::TALE, old_replies::TALE];
 
 /// All stories about changes of members. Their clusters switch at the start and have spare replicas, and their
 /// operators want nothing but what the story asks for by [`Fault::Wish`]. No long seed draws them.
@@ -157,7 +157,7 @@ pub const OF_MEMBERS: &[StoryEntry] = &[
 ];
 
 /// All stories about the leader changes of Raft's relatives. Their clusters are those of [`OF_MEMBERS`].
-pub const OF_RELATIVES: &[StoryEntry] = &[
+pub(crate) const OF_RELATIVES: &[StoryEntry] = &[
     voters::FAR_BEHIND,
     voters::DEAD_CHOICE,
     voters::PULLED_PROMOTION,
@@ -190,7 +190,7 @@ pub fn named(name: &str) -> Option<StoryEntry> {
 
 /// Whether the story of this name is about changes of members.
 #[must_use]
-pub fn changes_members(name: &str) -> bool {
+pub(crate) fn changes_members(name: &str) -> bool {
     OF_MEMBERS.iter().any(|tale| tale.name == name) || is_of_relatives(name)
 }
 

@@ -19,7 +19,7 @@ use std::str::FromStr;
 pub const ROUNDS_MAX: usize = 32;
 
 /// Processes of a scenario at most.
-pub const PROCESSES_MAX: u16 = 16;
+pub(crate) const PROCESSES_MAX: u16 = 16;
 
 /// One round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -137,7 +137,7 @@ impl Space {
 
     /// The listed scenario of this number; `None` if another one is the same with twins renamed.
     #[must_use]
-    pub fn listed_at(&self, number: u64) -> Option<Scenario> {
+    pub(crate) fn listed_at(&self, number: u64) -> Option<Scenario> {
         let mut rest = number;
         let mut digit = |base: u64| {
             let digit = rest % base;

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// One scenario in this many is run twice.
-pub const SAMPLED: u64 = 100;
+pub(crate) const SAMPLED: u64 = 100;
 
 /// Failing scenarios that are kept. With this many the hunt ends.
 pub const FINDINGS_MAX: usize = 20;

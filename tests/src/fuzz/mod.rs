@@ -33,7 +33,7 @@ use std::time::{Duration, Instant};
 
 /// The verdict of a target on an input.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum FuzzVerdict {
+pub(crate) enum FuzzVerdict {
     /// The input is invalid, which is no fault.
     Refused,
     /// The input is valid, and encoded again it is these bytes.

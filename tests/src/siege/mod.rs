@@ -244,14 +244,14 @@ impl Siege {
     }
 
     /// Measures the undisturbed cluster for this time.
-    pub fn stay_calm(&mut self, time: Duration) {
+    pub(crate) fn stay_calm(&mut self, time: Duration) {
         let rate = self.measure(time);
         self.calm.add(rate);
     }
 
     /// Measures the undisturbed cluster once more after the disturbance. A write costs more in a larger ledger, so the
     /// disturbed throughput must not be compared with that of an almost empty ledger alone.
-    pub fn calm_again(&mut self) {
+    pub(crate) fn calm_again(&mut self) {
         let before = self.calm.per_second();
         self.cluster.start_all();
         self.wait_ready();
@@ -331,7 +331,7 @@ impl Siege {
     ///
     /// # Panics
     /// If one has.
-    pub fn all_run(&mut self) {
+    pub(crate) fn all_run(&mut self) {
         for node in &mut self.cluster.nodes {
             let ended = node.ended();
             assert!(ended.is_none(), "{} ended by itself: {ended:?}", node.home.display());

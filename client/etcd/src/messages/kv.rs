@@ -35,14 +35,14 @@ pub struct RangeRequest {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
-pub enum SortOrder {
+pub(crate) enum SortOrder {
     None = 0,
     Ascend = 1,
     Descend = 2,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
-pub enum SortTarget {
+pub(crate) enum SortTarget {
     Key = 0,
     Version = 1,
     Create = 2,
@@ -141,7 +141,7 @@ pub struct Compare {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
-pub enum CompareResult {
+pub(crate) enum CompareResult {
     Equal = 0,
     Greater = 1,
     Less = 2,
@@ -149,7 +149,7 @@ pub enum CompareResult {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
-pub enum CompareTarget {
+pub(crate) enum CompareTarget {
     Version = 0,
     Create = 1,
     Mod = 2,
@@ -208,7 +208,7 @@ pub enum Response {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct CompactionRequest {
+pub(crate) struct CompactionRequest {
     #[prost(int64, tag = "1")]
     pub revision: i64,
 }

@@ -43,7 +43,7 @@ pub struct Empty {}
 
 /// Stands for every response of which the gateway writes only the header.
 #[derive(Clone, PartialEq, Message)]
-pub struct HeaderOnly {
+pub(crate) struct HeaderOnly {
     #[prost(message, optional, tag = "1")]
     pub header: Option<ResponseHeader>,
 }

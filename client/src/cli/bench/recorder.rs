@@ -128,7 +128,7 @@ impl Recorder {
 
     /// Scheduled transactions that never started.
     #[must_use]
-    pub fn unsent_count(&self) -> u64 {
+    pub(crate) fn unsent_count(&self) -> u64 {
         self.unsent
     }
 

@@ -45,7 +45,6 @@ impl Keys {
 /// The values of `--keys-order`.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum KeysOrder {
     /// Each key sorts after the one before it
     #[default]

@@ -15,7 +15,7 @@ const LINE_EVERY: Duration = Duration::from_secs(5);
 
 /// Shows progress on stderr.
 #[derive(Debug)]
-pub struct Meter {
+pub(crate) struct Meter {
     bytes: Arc<AtomicU64>,
     length: u64,
     bar: Option<ProgressBar>,
@@ -25,7 +25,7 @@ pub struct Meter {
 impl Meter {
     /// A meter for a file of `length` bytes; 0 if the length is unknown.
     #[must_use]
-    pub fn new(length: u64) -> Self {
+    pub(crate) fn new(length: u64) -> Self {
         let bar = io::stderr().is_terminal().then(|| {
             let style = ProgressStyle::with_template(if length == 0 {
                 "{spinner} {msg}  {elapsed} gone"
@@ -40,12 +40,12 @@ impl Meter {
 
     /// The counter of bytes read, for [`CountingReader`].
     #[must_use]
-    pub fn bytes(&self) -> Arc<AtomicU64> {
+    pub(crate) fn bytes(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.bytes)
     }
 
     /// Shows that this many records are done.
-    pub fn show(&self, records: u64) {
+    pub(crate) fn show(&self, records: u64) {
         let bytes = self.bytes.load(Ordering::Relaxed);
         if let Some(bar) = &self.bar {
             if bar.position() != bytes || self.length == 0 {
@@ -60,7 +60,7 @@ impl Meter {
     }
 
     /// Removes the bar.
-    pub fn finish(&self) {
+    pub(crate) fn finish(&self) {
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();
         }

@@ -367,9 +367,7 @@ where
         match prepare.await {
             Ok((seal, found)) => {
                 leased += u64::from(found.is_leased);
-                pipeline
-                    .take_under(seal.as_ref().map(|(seal, keys)| (*seal, &keys[..])), found)
-                    .await?;
+                pipeline.push(seal.as_ref().map(|(seal, keys)| (*seal, &keys[..])), found).await?;
             }
             Err(stopped) => {
                 // The records before this one are still written.

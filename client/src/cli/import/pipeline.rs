@@ -76,7 +76,7 @@ impl ImportProgress {
 
 /// The limits for the size of a transaction and for the number of transactions in flight.
 #[derive(Debug, Clone, Copy)]
-pub struct PipelineLimits {
+pub(crate) struct PipelineLimits {
     /// The most records of a transaction.
     pub records_max: usize,
     /// The most bytes of a transaction's keys and values; a single record may exceed it.
@@ -175,7 +175,7 @@ pub(super) fn overhead_of_one(progress_key: &[u8], is_sealed: bool) -> usize {
 type Answer = Result<Committed, ClientError>;
 
 /// Sends runs and takes their answers in the order of the file.
-pub struct Pipeline<F> {
+pub(crate) struct Pipeline<F> {
     submit: F,
     progress_key: Vec<u8>,
     shape: PipelineLimits,
@@ -197,7 +197,7 @@ where
     A: Future<Output = Answer> + Send + 'static,
 {
     /// A pipeline that starts behind `progress`, where the progress key holds `held`.
-    pub fn new(
+    pub(crate) fn new(
         submit: F,
         progress_key: Vec<u8>,
         shape: PipelineLimits,
@@ -224,28 +224,19 @@ where
     ///
     /// # Errors
     /// [`Stopped`] when that could not be written.
-    pub async fn start_over(&mut self) -> Result<(), Stopped> {
+    pub(crate) async fn start_over(&mut self) -> Result<(), Stopped> {
         self.send(false).await?;
         self.settle_first().await?;
         self.imported = Imported::default();
         Ok(())
     }
 
-    /// Takes the next record; sends a run once it is full, and waits while too many are in flight.
+    /// Takes the next record, which may be written under a seal; one without data is only counted. Sends a run once it is full, and
+    /// waits while too many are in flight.
     ///
     /// # Errors
     /// [`Stopped`] when an earlier run failed; no more records may be pushed then.
-    pub async fn push(&mut self, record: Record) -> Result<(), Stopped> {
-        self.take(ParsedRecord::new(record)).await
-    }
-
-    /// As [`Self::push`]; a record without data is counted and not written.
-    pub(super) async fn take(&mut self, found: ParsedRecord) -> Result<(), Stopped> {
-        self.take_under(None, found).await
-    }
-
-    /// As [`Self::take`], for a record that may be written under a seal.
-    pub(super) async fn take_under(
+    pub(super) async fn push(
         &mut self,
         seal: Option<Keyed<'_>>,
         found: ParsedRecord,
@@ -275,7 +266,7 @@ where
     ///
     /// # Errors
     /// As [`Self::push`].
-    pub async fn flush(&mut self) -> Result<(), Stopped> {
+    pub(crate) async fn flush(&mut self) -> Result<(), Stopped> {
         if self.puts.is_empty() { Ok(()) } else { self.send(false).await }
     }
 
@@ -283,7 +274,7 @@ where
     ///
     /// # Errors
     /// [`Stopped`] when a run failed.
-    pub async fn finish(&mut self, finished: bool) -> Result<Imported, Stopped> {
+    pub(crate) async fn finish(&mut self, finished: bool) -> Result<Imported, Stopped> {
         if finished || !self.puts.is_empty() {
             self.send(finished).await?;
         }
@@ -295,7 +286,7 @@ where
 
     /// The result as far as the runs have been answered.
     #[must_use]
-    pub fn imported(&self) -> Imported {
+    pub(crate) fn imported(&self) -> Imported {
         self.imported
     }
 
@@ -517,7 +508,7 @@ mod tests {
         };
         let mut pipeline = Pipeline::new(submit, b"progress".to_vec(), SHAPE, held, progress);
         for record in records {
-            pipeline.push(record).await?;
+            pipeline.push(None, ParsedRecord::new(record)).await?;
         }
         pipeline.finish(true).await
     }
@@ -611,7 +602,7 @@ mod tests {
             Pipeline::new(submit, b"progress".to_vec(), SHAPE, Some(value), progress);
         pipeline.start_over().await?;
         for record in records(0..5) {
-            pipeline.push(record).await?;
+            pipeline.push(None, ParsedRecord::new(record)).await?;
         }
         pipeline.finish(true).await
     }
@@ -673,7 +664,7 @@ mod tests {
             for (index, record) in records(0..3).into_iter().enumerate() {
                 let mut found = ParsedRecord::new(record);
                 found.is_data = index != 1;
-                pipeline.take(found).await.unwrap();
+                pipeline.push(None, found).await.unwrap();
             }
             pipeline.flush().await.unwrap();
             assert_eq!(pipeline.finish(true).await.unwrap().records, 2);

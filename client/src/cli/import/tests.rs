@@ -2,6 +2,7 @@
 
 use super::pipeline::ImportProgress;
 use super::*;
+use conclave_records::ParsedRecord;
 use conclave_records::Record;
 
 fn import(resume: bool) -> Import {
@@ -63,7 +64,7 @@ fn the_largest_record_takes_all_room_that_a_transaction_has() {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let record = Record { line: 1, key: b"k".to_vec(), value };
     runtime.block_on(async {
-        pipeline.push(record).await.unwrap();
+        pipeline.push(None, ParsedRecord::new(record)).await.unwrap();
         pipeline.flush().await.unwrap_err();
     });
     assert_eq!(*sent.lock().unwrap(), room);

@@ -5,7 +5,6 @@ use crate::epoch_follower::EpochFollower;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::reached;
 use conclave_protocol::epoch_chain::EpochChain;
-use conclave_protocol::frames::epoch_wire::Announcement;
 use conclave_protocol::message::EpochEnd;
 use conclave_protocol::types::{Epoch, ReplicaId};
 
@@ -16,24 +15,8 @@ impl ClientSession {
         &self.epochs
     }
 
-    /// Handles an announcement of this authenticated replica. The caller asks for announcements on each new connection,
-    /// with [`FOLLOW`](conclave_protocol::frames::epoch_wire::FOLLOW).
-    #[must_use]
-    pub fn on_announcement(
-        &mut self,
-        from: ReplicaId,
-        announcement: Announcement,
-        now_ms: u64,
-    ) -> Vec<Event> {
-        let before = self.proven();
-        let question = self.epochs.on_announcement(from, announcement);
-        self.out.extend(question.map(|frame| Event::Send { to: Destination::One(from), frame }));
-        self.follow(before, now_ms);
-        self.drain()
-    }
-
-    /// Takes over the knowledge of a caller that handles announcements and ends of epochs itself, because it needs them
-    /// without a session too. It must include all that the session knows.
+    /// Takes over the knowledge of its caller, which handles announcements because it needs them without a session too.
+    /// It must include all that the session knows.
     #[must_use]
     pub fn adopt(&mut self, epochs: &EpochFollower, now_ms: u64) -> Vec<Event> {
         let before = self.proven();

@@ -70,7 +70,7 @@ pub struct RejectedSubmit {
 
 /// Requests that were never sent, because an external key did not sign them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SigningFailure {
+pub(crate) struct SigningFailure {
     /// The reason.
     pub error: SigningError,
     /// Their tickets, which later requests get again. If there are none, the request was the one that opens the

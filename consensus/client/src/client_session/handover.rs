@@ -49,7 +49,7 @@ impl ClientSession {
 
     /// Whether an earlier process opened this session.
     #[must_use]
-    pub fn is_inherited(&self) -> bool {
+    pub(crate) fn is_inherited(&self) -> bool {
         RequestNumber(self.acknowledged).is_salted()
     }
 

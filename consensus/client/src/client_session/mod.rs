@@ -37,13 +37,14 @@ mod tally;
 pub(super) mod tests;
 mod window;
 
+pub(crate) use event::SigningFailure;
 pub use event::{
-    ClientConfig, Completion, Event, Misbehaviour, RejectedSubmit, SessionState, SigningFailure,
-    SubmitError, Ticket,
+    ClientConfig, Completion, Event, Misbehaviour, RejectedSubmit, SessionState, SubmitError,
+    Ticket,
 };
 pub use handover::Handover;
 pub use primary_guess::{COPIES_MS, Destination};
-pub use resend_interval::ResendInterval;
+pub(crate) use resend_interval::ResendInterval;
 pub use window::RESEND_WAIT_MAX_MS;
 
 use crate::epoch_follower::EpochFollower;
@@ -302,7 +303,7 @@ impl ClientSession {
     }
 
     /// The requests that the last call could not sign. With an external key, ask after each call that returns events.
-    pub fn take_signing_failure(&mut self) -> Option<SigningFailure> {
+    pub(crate) fn take_signing_failure(&mut self) -> Option<SigningFailure> {
         self.signing_failure.take()
     }
 

@@ -14,6 +14,7 @@ use conclave_crypto::merkle::MerkleTree;
 use conclave_crypto::signature::Signed;
 use conclave_protocol::engine_status::EngineStatus;
 use conclave_protocol::frames::client_wire::NodeStatus;
+use conclave_protocol::frames::epoch_wire::Announcement;
 use conclave_protocol::membership::{Member, Membership, membership_change_digest};
 use conclave_protocol::message::{
     Attestation, BlockHeader, BlockReplies, EpochEnd, REQUEST_WINDOW, RequestBody, result_leaf,
@@ -734,4 +735,19 @@ fn members_that_changed_are_believed_after_the_proof_of_the_change_and_not_befor
     assert_eq!(done.len(), 1);
     assert_eq!(session.links_before(Epoch(1)).len(), 1);
     assert!(session.links_before(Epoch(0)).is_empty());
+}
+
+impl ClientSession {
+    /// Handles an announcement as the client's core does.
+    fn on_announcement(
+        &mut self,
+        from: ReplicaId,
+        announced: Announcement,
+        now_ms: u64,
+    ) -> Vec<Event> {
+        let mut epochs = self.epochs().clone();
+        let question = epochs.on_announcement(from, announced);
+        let question = question.map(|frame| Event::Send { to: Destination::One(from), frame });
+        question.into_iter().chain(self.adopt(&epochs, now_ms)).collect()
+    }
 }

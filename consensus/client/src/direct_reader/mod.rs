@@ -128,7 +128,7 @@ impl<T> DirectReader<T> {
     }
 
     /// Takes a new view-change timeout, from which all waits follow.
-    pub fn set_timeout(&mut self, view_change_timeout_ms: u64) {
+    pub(crate) fn set_timeout(&mut self, view_change_timeout_ms: u64) {
         if self.voters.view_change_timeout_ms != view_change_timeout_ms {
             self.voters.view_change_timeout_ms = view_change_timeout_ms;
             self.interval = ResendInterval::new(view_change_timeout_ms);
@@ -151,7 +151,7 @@ impl<T> DirectReader<T> {
     }
 
     /// Notes whether a voter is connected.
-    pub fn set_connection(&mut self, voter: ReplicaId, is_connected: bool) {
+    pub(crate) fn set_connection(&mut self, voter: ReplicaId, is_connected: bool) {
         let reach = if is_connected { Reach::Ready } else { Reach::Unavailable };
         if self.connections.contains_key(&voter) == is_connected
             || self.voters.set_reach(voter, reach).is_none()
@@ -279,7 +279,7 @@ impl<T> DirectReader<T> {
     }
 
     /// Ends all reads, and returns their callers.
-    pub fn take_callers(&mut self) -> Vec<T> {
+    pub(crate) fn take_callers(&mut self) -> Vec<T> {
         self.due.clear();
         self.gathered.clear();
         std::mem::take(&mut self.reads).into_values().map(|read| read.caller).collect()

@@ -163,7 +163,7 @@ impl<T> PageReader<T> {
     }
 
     /// Takes a new view-change timeout, from which all waits follow.
-    pub fn set_timeout(&mut self, view_change_timeout_ms: u64) {
+    pub(crate) fn set_timeout(&mut self, view_change_timeout_ms: u64) {
         self.voters.view_change_timeout_ms = view_change_timeout_ms;
     }
 
@@ -306,7 +306,7 @@ impl<T> PageReader<T> {
     }
 
     /// Ends all reads, and returns their callers.
-    pub fn take_callers(&mut self) -> Vec<T> {
+    pub(crate) fn take_callers(&mut self) -> Vec<T> {
         self.gathered.clear();
         std::mem::take(&mut self.reads).into_values().map(|read| read.caller).collect()
     }

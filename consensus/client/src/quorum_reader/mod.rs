@@ -125,7 +125,7 @@ impl<T> QuorumReader<T> {
     }
 
     /// Takes a new view-change timeout, from which all waits follow.
-    pub fn set_timeout(&mut self, view_change_timeout_ms: u64) {
+    pub(crate) fn set_timeout(&mut self, view_change_timeout_ms: u64) {
         self.voters.view_change_timeout_ms = view_change_timeout_ms;
     }
 
@@ -244,7 +244,7 @@ impl<T> QuorumReader<T> {
     }
 
     /// Hands back all reads to be ordered.
-    pub fn give_up_all(&mut self) {
+    pub(crate) fn give_up_all(&mut self) {
         let sent = std::mem::take(&mut self.rounds).into_values().flat_map(|round| round.reads);
         let callers = sent.chain(self.gathered.drain(..)).filter_map(|read| read.caller);
         self.events.extend(callers.map(ReadEvent::Order));

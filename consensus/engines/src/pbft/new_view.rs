@@ -353,7 +353,7 @@ impl Pbft {
             }
         }
         if !leads {
-            let requests = self.core.queue.to_forward(self.core.now_ms);
+            let requests = self.core.queue.due_to_forward(self.core.now_ms);
             self.forward(requests);
         }
     }

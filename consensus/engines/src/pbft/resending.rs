@@ -22,7 +22,7 @@ impl Pbft {
     /// Forwards all requests again if this peer is the primary, because it may not have got them.
     pub(super) fn forward_again_to(&mut self, peer: ReplicaId) {
         if !self.is_primary() && self.active && self.primary() == peer {
-            let requests = self.core.queue.to_forward(self.core.now_ms);
+            let requests = self.core.queue.due_to_forward(self.core.now_ms);
             self.forward(requests);
         }
     }

@@ -278,7 +278,7 @@ impl Pbft {
     /// waits.
     fn remind(&mut self) {
         let (clock, pause) = (self.suspicion.clock_ms, self.core.base_timeout_ms() / 2);
-        let requests = self.core.queue.to_remind(clock, self.core.now_ms, pause);
+        let requests = self.core.queue.due_to_remind(clock, self.core.now_ms, pause);
         self.forward(requests);
         if let Some(request) =
             self.core.queue.large_to_remind(self.core.now_ms, self.timeout_ms() / 2)

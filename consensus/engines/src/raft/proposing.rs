@@ -62,7 +62,7 @@ impl Raft {
 
     /// Sends the leader the small pending requests of this replica's clients.
     pub(super) fn forward_all(&mut self, leader: ReplicaId) {
-        let requests = self.queue.to_forward(self.now_ms);
+        let requests = self.queue.due_to_forward(self.now_ms);
         self.forward(leader, requests);
     }
 
@@ -84,7 +84,7 @@ impl Raft {
             }
             if self.now_ms >= self.forward_again_ms {
                 self.forward_again_ms = self.now_ms + self.heartbeat_ms();
-                let requests = self.queue.to_forward_again(self.now_ms, pause_ms);
+                let requests = self.queue.due_to_forward_again(self.now_ms, pause_ms);
                 self.forward(leader, requests);
             }
         }

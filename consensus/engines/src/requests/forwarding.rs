@@ -10,7 +10,7 @@ use conclave_protocol::types::{ReplicaId, Sequence};
 use std::sync::Arc;
 
 /// Requests in one FORWARD.
-pub const FORWARD_ITEMS_MAX: usize = 1024;
+pub(crate) const FORWARD_ITEMS_MAX: usize = 1024;
 /// Bytes of requests in one FORWARD.
 const FORWARD_BYTES_MAX: usize = 4 << 20;
 
@@ -67,7 +67,7 @@ impl RequestQueue {
     }
 
     /// Queues the requests that a peer forwards. Returns whether there was room for all.
-    pub fn offer_forwarded(
+    pub(crate) fn offer_forwarded(
         &mut self,
         from: ReplicaId,
         requests: Vec<Arc<SignedRequest>>,
@@ -82,7 +82,7 @@ impl RequestQueue {
 
     /// The small pending requests of this replica's own clients, in order of arrival. They count as forwarded at `now_ms`,
     /// and the large ones begin to wait for their reminders.
-    pub fn to_forward(&mut self, now_ms: u64) -> Vec<Arc<SignedRequest>> {
+    pub fn due_to_forward(&mut self, now_ms: u64) -> Vec<Arc<SignedRequest>> {
         self.reminder = None;
         let mut requests = self.forward_where(now_ms, |pending| {
             pending.forwarded_ms = None;
@@ -92,9 +92,13 @@ impl RequestQueue {
         requests
     }
 
-    /// As [`Self::to_forward`], but only the requests that were last forwarded `pause_ms` ago or earlier: they may have
+    /// As [`Self::due_to_forward`], but only the requests that were last forwarded `pause_ms` ago or earlier: they may have
     /// been lost. The pause doubles each time.
-    pub fn to_forward_again(&mut self, now_ms: u64, pause_ms: u64) -> Vec<Arc<SignedRequest>> {
+    pub(crate) fn due_to_forward_again(
+        &mut self,
+        now_ms: u64,
+        pause_ms: u64,
+    ) -> Vec<Arc<SignedRequest>> {
         self.forward_where(now_ms, |it| {
             it.size() == Size::Small && it.is_due_again(now_ms, pause_ms)
         })
@@ -129,7 +133,7 @@ impl RequestQueue {
     /// The small requests of which the primary is to be reminded: each client's oldest one, unless a batch that this replica
     /// has seen holds it. The first reminder is due when the request has been the oldest for `pause_ms`, each further
     /// one when it has waited twice as long.
-    pub fn to_remind(
+    pub fn due_to_remind(
         &mut self,
         clock_ms: u64,
         now_ms: u64,
@@ -140,15 +144,15 @@ impl RequestQueue {
         self.oldest_due(clock_ms, now_ms, pause)
     }
 
-    /// As [`Self::to_remind`], where every replica proposes and so all of them are told. That includes forwarded
+    /// As [`Self::due_to_remind`], where every replica proposes and so all of them are told. That includes forwarded
     /// requests, which a liar may have sent to this replica alone.
-    pub fn to_spread(&mut self, now_ms: u64, pause_ms: u64) -> Vec<Arc<SignedRequest>> {
+    pub(crate) fn due_to_spread(&mut self, now_ms: u64, pause_ms: u64) -> Vec<Arc<SignedRequest>> {
         self.oldest_due(now_ms, now_ms, |_| Some(pause_ms))
     }
 
     /// Whether this request was lately decided above a height. A peer at that height could not know it.
     #[must_use]
-    pub fn was_decided_above(&self, request: &SignedRequest, height: Sequence) -> bool {
+    pub(crate) fn was_decided_above(&self, request: &SignedRequest, height: Sequence) -> bool {
         self.decided.get(&request.digest()).is_some_and(|decided| decided > height)
     }
 

@@ -23,7 +23,7 @@ const LEAST: usize = LARGE_BYTES;
 
 /// The allowance of one leader.
 #[derive(Clone, Debug)]
-pub struct Pace {
+pub(crate) struct Pace {
     allowed: usize,
     most: usize,
     /// When the allowance was last halved. A batch that was proposed before does not halve it again.
@@ -37,7 +37,7 @@ pub struct Pace {
 impl Pace {
     /// An allowance for batches of at most `batch_bytes_max` bytes, `in_flight_max` at a time.
     #[must_use]
-    pub fn new(batch_bytes_max: u32, in_flight_max: u64) -> Self {
+    pub(crate) fn new(batch_bytes_max: u32, in_flight_max: u64) -> Self {
         let batch = batch_bytes_max as usize;
         let most = batch.saturating_mul(usize::try_from(in_flight_max).unwrap_or(usize::MAX));
         Self {
@@ -52,13 +52,19 @@ impl Pace {
     /// How many bytes the next batch may hold while `on_their_way` bytes are in flight. Unless the result is 0, the batch may
     /// hold one request of any size.
     #[must_use]
-    pub fn room(&self, on_their_way: usize) -> usize {
+    pub(crate) fn room(&self, on_their_way: usize) -> usize {
         self.allowed.saturating_sub(on_their_way)
     }
 
     /// Adapts the allowance to a batch that was proposed at `proposed_ms` and is decided now. `on_their_way` bytes were
     /// in flight, this batch included.
-    pub fn decided(&mut self, proposed_ms: u64, now_ms: u64, on_their_way: usize, timeout_ms: u64) {
+    pub(crate) fn decided(
+        &mut self,
+        proposed_ms: u64,
+        now_ms: u64,
+        on_their_way: usize,
+        timeout_ms: u64,
+    ) {
         let took_ms = now_ms.saturating_sub(proposed_ms);
         self.quickest_ms = self.quickest_ms.min(took_ms);
         if took_ms > timeout_ms / 2 {
@@ -73,7 +79,7 @@ impl Pace {
     }
 
     /// Halves the allowance, because a batch was decided too slowly.
-    pub fn give_way(&mut self, now_ms: u64) {
+    pub(crate) fn give_way(&mut self, now_ms: u64) {
         self.allowed = (self.allowed / 2).max(LEAST);
         self.halved_ms = now_ms;
     }

@@ -139,7 +139,7 @@ fn the_primary_is_reminded_of_the_oldest_request_of_a_client_at_growing_interval
     ask(&mut queue, 1, 1..=3);
     ask(&mut queue, 2, 1..=1);
     assert_eq!(queue.seen_proposed(&request(2, 1, 0), 0), None, "the request was not forwarded");
-    let reminded = |queue: &mut RequestQueue, now| numbers(&queue.to_remind(now, now, 500));
+    let reminded = |queue: &mut RequestQueue, now| numbers(&queue.due_to_remind(now, now, 500));
     let times: Vec<u64> =
         (0..5_000).step_by(10).filter(|now| reminded(&mut queue, *now) == [1]).collect();
     assert_eq!(times, [500, 1_000, 2_000, 4_000], "and never of a request that was proposed");
@@ -321,10 +321,10 @@ fn a_batch_that_is_put_back_is_proposed_again_first_without_its_decided_requests
 fn a_forwarded_request_is_spread_after_its_pause_but_no_primary_is_reminded_of_it() {
     let mut queue = RequestQueue::new();
     queue.offer(request(1, 1, 0), Origin::Forwarded(ReplicaId(2)), 0);
-    assert!(queue.to_spread(249, 250).is_empty());
-    assert!(queue.to_remind(250, 250, 250).is_empty());
-    assert_eq!(numbers(&queue.to_spread(250, 250)), [1]);
-    assert!(queue.to_spread(499, 250).is_empty());
+    assert!(queue.due_to_spread(249, 250).is_empty());
+    assert!(queue.due_to_remind(250, 250, 250).is_empty());
+    assert_eq!(numbers(&queue.due_to_spread(250, 250)), [1]);
+    assert!(queue.due_to_spread(499, 250).is_empty());
 }
 
 const LARGE: usize = 100_000;
@@ -393,7 +393,7 @@ fn a_large_request_is_forwarded_only_as_a_reminder_and_ever_less_often() {
             && !queue.forwards(&large, Offered::Known, 400, 250)
     );
     assert!(
-        queue.to_forward(1_000).is_empty(),
+        queue.due_to_forward(1_000).is_empty(),
         "nor in a new view, in which its wait begins again"
     );
     let reminders = (1_000..6_000).filter(|now_ms| queue.large_to_remind(*now_ms, 500).is_some());

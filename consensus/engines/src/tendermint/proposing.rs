@@ -49,7 +49,7 @@ impl Tendermint {
         if !self.ledger_is_behind() && !mistake!("overdue-requests-not-forwarded") {
             let pause_ms =
                 if self.is_proposal_late() { 0 } else { self.core.base_timeout_ms() / 4 };
-            let overdue = self.core.queue.to_spread(self.core.now_ms, pause_ms);
+            let overdue = self.core.queue.due_to_spread(self.core.now_ms, pause_ms);
             self.forward(overdue);
             self.remind_proposer();
         }

@@ -89,7 +89,7 @@ impl Position {
 
     /// Whether a replica at this position may have signed this vote.
     #[must_use]
-    pub fn accounts_for(&self, kind: u8, statement: &Statement) -> bool {
+    pub(crate) fn accounts_for(&self, kind: u8, statement: &Statement) -> bool {
         let is_here = self.compare_round(statement).is_eq();
         match self.signed().find(|(signed, _)| is_here && *signed == kind) {
             Some((_, digest)) => digest == statement.digest,

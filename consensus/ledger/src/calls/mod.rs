@@ -21,7 +21,7 @@ use conclave_protocol::table::StorageError;
 ///
 /// # Errors
 /// Only when the storage fails.
-pub fn execute_call(
+pub(crate) fn execute_call(
     view: &mut dyn StateView,
     context: &mut CallContext<'_>,
     operations: &[u8],

@@ -94,7 +94,7 @@ pub use replay::Replay;
 pub use store_motions::unfinished_recovery;
 
 /// A marked batch is a checkpoint if the last checkpoint is at least this much older, milliseconds.
-pub const MARKED_CHECKPOINT_INTERVAL_MS: u64 = HONOURED_AFTER_MS;
+pub(crate) const MARKED_CHECKPOINT_INTERVAL_MS: u64 = HONOURED_AFTER_MS;
 
 /// The most ends of epochs that one read of the ledger returns.
 const EPOCH_ENDS_PER_READ: usize = 1024;

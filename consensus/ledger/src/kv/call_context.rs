@@ -9,7 +9,7 @@ use conclave_protocol::types::RequestPosition;
 
 /// The facts that a call may use, and its budget.
 #[derive(Debug)]
-pub struct CallContext<'a> {
+pub(crate) struct CallContext<'a> {
     /// The block, the client and the limits.
     pub request: &'a Context<'a>,
     /// The request's place in the ledger.
@@ -20,7 +20,7 @@ pub struct CallContext<'a> {
 
 /// Why a call ends without effect.
 #[derive(Debug)]
-pub enum CallAbort {
+pub(crate) enum CallAbort {
     /// Every replica refuses it alike.
     Refused(CallError),
     /// This replica's storage failed.

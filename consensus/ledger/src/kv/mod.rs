@@ -11,6 +11,6 @@ mod store;
 mod tests;
 mod writer;
 
-pub use call_context::{CallAbort, CallContext};
+pub(crate) use call_context::{CallAbort, CallContext};
 pub use store::KeyValueStore;
 pub use writer::Writer;

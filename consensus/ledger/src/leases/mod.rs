@@ -37,7 +37,7 @@ pub const TTL_S_MIN: u64 = 2;
 pub const TTL_S_MAX: u64 = 9_000_000_000;
 
 /// The most leases that one client has granted and that still exist.
-pub const CLIENT_LEASES_MAX: u32 = 65_536;
+pub(crate) const CLIENT_LEASES_MAX: u32 = 65_536;
 
 /// The most leases that the clients of one organization have granted and that still exist, from cluster version 3 on.
 /// Those of revoked clients count, or an admin could add one client after another.

@@ -126,7 +126,7 @@ pub struct Registry {
 impl Registry {
     /// The rows that a cluster starts with.
     #[must_use]
-    pub fn genesis_rows(genesis: &Genesis) -> Vec<Entry> {
+    pub(crate) fn genesis_rows(genesis: &Genesis) -> Vec<Entry> {
         let mut rows = vec![
             (BASE.to_vec(), 0u64.to_le_bytes().to_vec()),
             (MEMBERSHIP.to_vec(), wire::encode(&genesis.membership)),
@@ -487,7 +487,7 @@ pub(crate) fn has_stored_switch(
 
 /// The key of the row in [`Table::Registry`] that holds the height of the switch to this version.
 #[must_use]
-pub fn switch_key(version: ClusterVersion) -> Vec<u8> {
+pub(crate) fn switch_key(version: ClusterVersion) -> Vec<u8> {
     row_key(VERSION, &version.0.to_be_bytes())
 }
 

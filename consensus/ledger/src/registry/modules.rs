@@ -32,7 +32,7 @@ impl PartialEq for Translation {
 impl Registry {
     /// Whether this application's version in force is a module.
     #[must_use]
-    pub fn has_module(&self, application: &str) -> bool {
+    pub(crate) fn has_module(&self, application: &str) -> bool {
         self.modules.contains_key(application)
     }
 

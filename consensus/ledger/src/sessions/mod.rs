@@ -178,7 +178,7 @@ impl SessionTable {
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn close_all(
+    pub(crate) fn close_all(
         &mut self,
         view: &mut dyn StateView,
         client: ClientId,

@@ -120,7 +120,7 @@ impl StateSync {
     /// Numbers its requests from `id` on, so that a late answer to an earlier transfer of this process is not taken for
     /// an answer to this one, and its sender is not blamed.
     #[must_use]
-    pub fn numbered_from(mut self, id: u64) -> Self {
+    pub(crate) fn numbered_from(mut self, id: u64) -> Self {
         self.next_id = id;
         self
     }
@@ -210,7 +210,7 @@ impl StateSync {
 
     /// Whether the transfer stands still until a peer serves the target or there is another one.
     #[must_use]
-    pub fn is_starved(&self) -> bool {
+    pub(crate) fn is_starved(&self) -> bool {
         self.starved && !self.finished
     }
 

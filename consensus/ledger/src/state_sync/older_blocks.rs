@@ -110,7 +110,7 @@ impl OlderBlocks {
 
     /// Numbers its requests above `next_id`, so that answers to other requests of this replica do not fit them.
     #[must_use]
-    pub fn numbered_from(self, next_id: u64) -> Self {
+    pub(crate) fn numbered_from(self, next_id: u64) -> Self {
         Self { next_id, ..self }
     }
 

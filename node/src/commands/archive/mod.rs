@@ -133,8 +133,8 @@ impl ArchiveLocation {
     }
 
     fn store(&self, home: Option<&Path>) -> Result<Store, CommandError> {
-        let mut access = Access::default();
-        access.credentials = home.map(|it| it.join(CREDENTIALS_FILE_NAME));
+        let credentials = home.map(|it| it.join(CREDENTIALS_FILE_NAME));
+        let access = Access { credentials, ..Access::default() };
         Store::open(&self.0, &access).map_err(|it| self.fault(it))
     }
 

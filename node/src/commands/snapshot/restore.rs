@@ -46,7 +46,7 @@ pub(super) fn run(file: &Path, directory: &Path) -> Result<Facts, CommandError> 
                 restoring::check_start(*protocol, genesis, *replica, records, tip)
                     .map_err(refusal)?;
             }
-            let raised = draft.raise_format_for(version);
+            let raised = draft.raise_format(version);
             raised.map_err(|error| CommandError::new(ExitCode::Io, error.to_string()))?;
             Ok(summary)
         },

@@ -236,7 +236,7 @@ impl<M> HomeThread<M> {
 
     /// Raises the formats, and only then lets the ledger store the consent and the engine announce it.
     fn consent(&self, file: &ConsentFile) -> Result<(), StorageError> {
-        self.instances.iter().try_for_each(|instance| instance.raise_format_for(file.version))?;
+        self.instances.iter().try_for_each(|instance| instance.raise_format(file.version))?;
         let Identity { member, key, .. } = &self.identity;
         let consent = Signed::sign(file.consent(member.id), key, &self.known.cluster());
         let _ = self.executor.push(

@@ -32,14 +32,14 @@ const TIME_MAX: Duration = Duration::from_secs(10);
 
 impl PeerMeshHandle {
     /// Sets the members file that peers get when they ask for it.
-    pub fn serve_members_file(&self, file: Bytes) {
+    pub(crate) fn serve_members_file(&self, file: Bytes) {
         *self.0.members_file.write() = file;
     }
 
     /// Asks the replica at this address for its members file, with `own` as this replica's key. The replica must have the
     /// key `expected`; without one, any key is accepted. `done` runs on the transport's thread and gets the file
     /// unchecked, or `None`.
-    pub fn fetch_members_file(
+    pub(crate) fn fetch_members_file(
         &self,
         (address, expected): (String, Option<PublicKey>),
         own: Arc<SecretKey>,

@@ -13,7 +13,7 @@ use conclave_protocol::types::{Epoch, ReplicaId, RequestPosition};
 impl Reference {
     /// Whether there is a lease that has to end within the run.
     #[must_use]
-    pub fn has_leases(&self) -> bool {
+    pub(crate) fn has_leases(&self) -> bool {
         self.model.leases.values().any(|lease| lease.ttl_s < 60)
     }
 
@@ -39,7 +39,7 @@ impl Reference {
     ///
     /// # Errors
     /// Unless it is [`Self::token_of`] that key.
-    pub fn judge_token(
+    pub(crate) fn judge_token(
         &self,
         claim: (&[u8], &[u8]),
         revision: Revision,

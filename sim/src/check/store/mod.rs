@@ -47,13 +47,13 @@ pub const EVENTS: &str = "watchers get every event";
 pub const COMPACTED: &str = "only lost revisions are compacted";
 
 /// No correct replica votes to end a lease before its holder's time to live has passed.
-pub const LEASES_LAST: &str = "leases last";
+pub(crate) const LEASES_LAST: &str = "leases last";
 
 /// A replica has a timer for each lease, which runs from its last renewal.
-pub const LEASE_TIMERS: &str = "the timers of leases run";
+pub(crate) const LEASE_TIMERS: &str = "the timers of leases run";
 
 /// Once the faults have ended, reads end, watchers catch up and abandoned leases end.
-pub const GOES_ON: &str = "coordination goes on";
+pub(crate) const GOES_ON: &str = "coordination goes on";
 
 /// A fence admits a token if, and only if, its key was the oldest of the lock and the key's creator has signed it. Before
 /// cluster version 3 a bare receipt is enough.

@@ -30,7 +30,7 @@ impl Reference {
     ///
     /// # Errors
     /// If it breaks a property.
-    pub fn judge_read(
+    pub(crate) fn judge_read(
         &self,
         began: DecidedRevision,
         query: &PageQuery,

@@ -18,7 +18,7 @@ impl Reference {
     ///
     /// # Errors
     /// If it breaks a property.
-    pub fn judge_update(
+    pub(crate) fn judge_update(
         &self,
         watcher: &mut Watcher,
         update: &Update,

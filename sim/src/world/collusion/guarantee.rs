@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The victim holds only what it has computed from signed requests, and keeps that and its journal.
-pub const LEDGER: &str = "an independent ledger is its own";
+pub(crate) const LEDGER: &str = "an independent ledger is its own";
 /// The victim's clients accept only what it has computed, and miss none of the writes that they were acknowledged.
 pub const CLIENTS: &str = "clients accept only their own replica's results";
 /// A receipt that meets a demand shows what the demanded replica computed, or a correct one unless a quorum colludes.

@@ -18,7 +18,8 @@ mod client;
 mod guarantee;
 mod network;
 
-pub use guarantee::{CLIENTS, EVIDENCE, LEDGER, RECEIPTS};
+pub(crate) use guarantee::LEDGER;
+pub use guarantee::{CLIENTS, EVIDENCE, RECEIPTS};
 
 use self::network::{Branch, Network};
 use super::RunOutcome;

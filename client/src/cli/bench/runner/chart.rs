@@ -43,7 +43,7 @@ impl Axis {
     }
 
     /// A logarithmic axis from the marked value at or below `least` to the one at or above `most`; both are positive.
-    pub fn logarithmic(label: &str, least: f64, most: f64) -> Self {
+    pub(crate) fn logarithmic(label: &str, least: f64, most: f64) -> Self {
         let least = least.max(1e-6);
         let most = most.max(least * 2.0);
         let power = least.log10().floor() as i32;

@@ -60,8 +60,7 @@ fn agreed_end(core: &BrowserCore, ends: &[(u16, u8)], is_final: bool) -> Option<
     let selection = Selection::Rows { keys: KeyRange::prefix([]), at: Sequence(1) };
     let mut tally = PastTally::new(&selection);
     for (id, end) in ends {
-        let mut page = Page::default();
-        page.next = cursor(*end);
+        let page = Page { next: cursor(*end), ..Page::default() };
         assert!(tally.count(member(*id), page));
     }
     core.agreed_page(&mut tally, is_final)?.page.next

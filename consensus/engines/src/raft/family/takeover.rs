@@ -207,7 +207,7 @@ impl<'a> Takeover<'a> {
         if self.raft.accepts_transfer(from, term) && self.stand(change.next_term(self.raft)) {
             reached!("a named successor claims a term");
             self.state.candidacy.named_in =
-                Some(term).filter(|_| !mistake!("takeover-successor-unmarked"));
+                (!mistake!("takeover-successor-unmarked")).then_some(term);
             self.claim();
         }
     }

@@ -5,10 +5,10 @@ use crate::kv::prefix_end;
 use serde::{Deserialize, Serialize};
 
 /// The most ranges of a filter.
-pub const RANGES_MAX: usize = 64;
+pub(crate) const RANGES_MAX: usize = 64;
 
 /// The longest bound of such a range, bytes.
-pub const BOUND_BYTES_MAX: usize = 256;
+pub(crate) const BOUND_BYTES_MAX: usize = 256;
 
 /// Selects the changes that a feed carries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

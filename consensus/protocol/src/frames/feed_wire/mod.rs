@@ -12,7 +12,8 @@ use crate::kv::call::{Entry, Event, Position, Revision};
 use crate::wire::{self, WireError};
 use serde::{Deserialize, Serialize};
 
-pub use filter::{BOUND_BYTES_MAX, Filter, RANGES_MAX};
+pub use filter::Filter;
+pub(crate) use filter::{BOUND_BYTES_MAX, RANGES_MAX};
 
 /// The first byte of these frames, and of no others.
 const TAG: &[u8] = b"W";
