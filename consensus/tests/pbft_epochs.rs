@@ -75,8 +75,9 @@ fn a_replica_with_a_lost_disk_rejoins_and_then_its_vote_counts() {
 #[test]
 fn an_epoch_is_forgotten_once_the_ledger_holds_all_of_it() {
     let mut network = wiped(8);
-    let past_epochs =
-        |network: &PbftCluster, id| network.engine(id).decode_context().progress.earlier.len();
+    let past_epochs = |network: &PbftCluster, id| {
+        network.engine(id).decode_context().progress.shared.earlier.len()
+    };
     network.start(2);
     network.run_until("the next epoch starts everywhere", |it| rejoined(it, &[0, 1, 2, 3], 1));
     load(&mut network, 61, 90);
@@ -376,7 +377,7 @@ fn no_block_of_an_ended_epoch_is_executed_on_a_state_installed_at_its_end() {
     network.start(6);
     network.run_ms(50);
     let decode_context = network.engine(6).decode_context();
-    assert_eq!(decode_context.progress.epoch.0, 0, "it does not know of the end");
+    assert_eq!(decode_context.progress.shared.epoch.0, 0, "it does not know of the end");
     let end = network.node(0).ledger.epoch_ends[0].clone();
     network.install(6, end.certificate);
     let void = decided_above_the_end(&network, 6, &decode_context);

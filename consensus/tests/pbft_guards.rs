@@ -93,10 +93,12 @@ fn a_replica_halts_at_two_decisions_for_one_slot() {
 fn a_batch_that_an_epoch_decided_above_its_end_is_refused() {
     let cluster = running();
     let mut context = cluster.engine(1).decode_context();
-    let (membership, keys) = (Arc::clone(&context.membership), Arc::clone(&context.progress.keys));
+    let (membership, keys) =
+        (Arc::clone(&context.membership), Arc::clone(&context.progress.shared.keys));
     context.membership = Arc::new(Membership { epoch: Epoch(1), ..Membership::clone(&membership) });
-    context.progress.epoch = Epoch(1);
-    context.progress.earlier = Arc::new(vec![PastEpoch { membership, keys, end: Sequence(5) }]);
+    context.progress.shared.epoch = Epoch(1);
+    context.progress.shared.earlier =
+        Arc::new(vec![PastEpoch { membership, keys, end: Sequence(5) }]);
     let decided = |sequence| {
         let message = cluster.forge().decided(&[0, 1, 2], 0, sequence, &cluster.batch(0, 1));
         Pbft::decode(&context, ReplicaId(0), &Pbft::encode(&message)).err()

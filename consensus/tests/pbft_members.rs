@@ -134,7 +134,7 @@ fn the_consent_of_a_learner_counts_once_it_votes_and_that_of_a_leaver_no_more() 
     network.kill(0);
     network.consent_to_3(3);
     all_enter(&mut network, 3);
-    assert_eq!(network.engine(4).decode_context().progress.configuration.version.0, 3);
+    assert_eq!(network.engine(4).decode_context().progress.shared.configuration.version.0, 3);
     assert_no_suspicion(&network);
 }
 

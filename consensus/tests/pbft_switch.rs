@@ -21,7 +21,8 @@ fn started(seed: u64) -> PbftCluster {
 }
 
 fn has_switched(network: &PbftCluster, ids: &[u16]) -> bool {
-    ids.iter().all(|id| network.engine(*id).decode_context().progress.configuration.is_governed())
+    ids.iter()
+        .all(|id| network.engine(*id).decode_context().progress.shared.configuration.is_governed())
 }
 
 fn proposal(network: &PbftCluster, change: BatchChange) -> Message {

@@ -5,7 +5,7 @@ pub(crate) mod translation;
 
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
-use conclave_engines::byzantine::{EngineConfig, RecoverError};
+use conclave_engines::byzantine::{EngineConfig, RecoverError, SharedProgress};
 use conclave_engines::engine::{DecodeContext, Effect, Engine, JournalKey, Record};
 use conclave_engines::pbft::{self, Pbft};
 use conclave_engines::raft::family::Family;
@@ -140,7 +140,8 @@ impl Simulated for Pbft {
     }
 
     fn knowledge(context: &DecodeContext<pbft::Progress>, decided: Sequence) -> Option<Knowledge> {
-        let pbft::Progress { epoch, view, low, high, .. } = context.progress;
+        let pbft::Progress { shared: SharedProgress { epoch, low, high, .. }, view, .. } =
+            context.progress;
         let membership = Arc::clone(&context.membership);
         let primary = primary(&membership, view);
         Some(Knowledge { membership, epoch, view, primary, low, high, decided })

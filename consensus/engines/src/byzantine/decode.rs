@@ -7,7 +7,7 @@
 
 use super::accusing::forged_proposal;
 use super::message::{Decided, SharedMessage};
-use super::progress::{PastEpoch, SharedProgress};
+use super::progress::SharedProgress;
 use crate::engine::{DecodeContext, Reject};
 use crate::requests::FORWARD_ITEMS_MAX;
 use conclave_crypto::digest::Digest;
@@ -36,42 +36,15 @@ pub(crate) fn parse<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, R
     wire::decode(bytes, wire::FRAME_BYTES_MAX).map_err(|_| Reject::Malformed("encoding"))
 }
 
-/// Checks one message of one peer. The fields after `from` are those of [`SharedProgress`].
+/// Checks one message of one peer.
 pub(crate) struct Decoder<'a, P> {
     pub(crate) context: &'a DecodeContext<P>,
+    /// The shared part of the context's progress.
+    pub(crate) shared: &'a SharedProgress,
     pub(crate) from: ReplicaId,
-    pub(crate) keys: &'a Keys,
-    pub(crate) configuration: &'a Configuration,
-    pub(crate) epoch: Epoch,
-    pub(crate) low: Sequence,
-    pub(crate) high: Sequence,
-    pub(crate) delivered: Sequence,
-    pub(crate) earlier: &'a [PastEpoch],
-    pub(crate) checked_votes: &'a CheckedVotes,
 }
 
-impl<'a, P> Decoder<'a, P> {
-    pub(crate) fn new(
-        context: &'a DecodeContext<P>,
-        progress: &'a SharedProgress,
-        from: ReplicaId,
-    ) -> Self {
-        let SharedProgress { epoch, low, high, delivered, .. } = *progress;
-        let SharedProgress { keys, configuration, earlier, checked_votes, .. } = progress;
-        Self {
-            context,
-            from,
-            keys,
-            configuration,
-            epoch,
-            low,
-            high,
-            delivered,
-            earlier,
-            checked_votes,
-        }
-    }
-
+impl<P> Decoder<'_, P> {
     /// Checks a message of the shared layer.
     pub(crate) fn shared(&self, message: &SharedMessage) -> Result<(), Reject> {
         if message.needs_a_vote() {
@@ -79,7 +52,9 @@ impl<'a, P> Decoder<'a, P> {
         }
         match message {
             SharedMessage::Checkpoint(vote) => self.checkpoint(vote),
-            SharedMessage::Body { batch, .. } => check_batch_size(batch, self.configuration),
+            SharedMessage::Body { batch, .. } => {
+                check_batch_size(batch, &self.shared.configuration)
+            }
             SharedMessage::Consents(consents) => self.consents(consents),
             SharedMessage::Decided(message) => self.decided(message),
             SharedMessage::Stable(certificate) => self.stable(certificate),
@@ -97,12 +72,12 @@ impl<'a, P> Decoder<'a, P> {
 
     /// The key of the sender, if it is a voter.
     pub(crate) fn key(&self) -> Result<&VerifyingKey, Reject> {
-        self.keys.get(&self.from).ok_or(Reject::Sender)
+        self.shared.keys.get(&self.from).ok_or(Reject::Sender)
     }
 
     /// Checks that a message is of the epoch in force.
     pub(crate) fn epoch(&self, epoch: Epoch) -> Result<(), Reject> {
-        match epoch.cmp(&self.epoch) {
+        match epoch.cmp(&self.shared.epoch) {
             std::cmp::Ordering::Less => Err(Reject::EpochPast(epoch)),
             std::cmp::Ordering::Equal => Ok(()),
             std::cmp::Ordering::Greater => Err(Reject::EpochFuture(epoch)),
@@ -111,7 +86,7 @@ impl<'a, P> Decoder<'a, P> {
 
     /// Checks that a sequence lies in the window, or up to `ahead` above it.
     pub(crate) fn window(&self, sequence: Sequence, ahead: u64) -> Result<(), Reject> {
-        let inside = sequence > self.low && sequence <= self.high.plus(ahead);
+        let inside = sequence > self.shared.low && sequence <= self.shared.high.plus(ahead);
         if inside { Ok(()) } else { Err(Reject::Window) }
     }
 
@@ -132,7 +107,7 @@ impl<'a, P> Decoder<'a, P> {
         kind: u8,
         name: &'static str,
     ) -> Result<(), Reject> {
-        self.signed_by_sender(vote, kind, name, Some(self.checked_votes))
+        self.signed_by_sender(vote, kind, name, Some(&self.shared.checked_votes))
     }
 
     fn signed_by_sender(
@@ -147,7 +122,7 @@ impl<'a, P> Decoder<'a, P> {
         }
         self.key()?;
         let covered = vote.statement.covered(&self.context.cluster, kind);
-        check_signatures(&[(self.from, vote.signature)], &covered, self.keys, checked)
+        check_signatures(&[(self.from, vote.signature)], &covered, &self.shared.keys, checked)
             .map_err(|error| rejected(error, name))
     }
 
@@ -160,16 +135,21 @@ impl<'a, P> Decoder<'a, P> {
         name: &'static str,
     ) -> Result<(), Reject> {
         let covered = statement.covered(&self.context.cluster, kind);
-        check_quorum(statement, signatures, &self.context.membership, self.keys)
+        check_quorum(statement, signatures, &self.context.membership, &self.shared.keys)
             .and_then(|()| {
-                check_signatures(signatures, &covered, self.keys, Some(self.checked_votes))
+                check_signatures(
+                    signatures,
+                    &covered,
+                    &self.shared.keys,
+                    Some(&self.shared.checked_votes),
+                )
             })
             .map_err(|error| rejected(error, name))
     }
 
     /// Checks everything in a proposed batch but its requests.
     pub(crate) fn proposed_batch(&self, vote: &Vote, batch: &Batch) -> Result<(), Reject> {
-        check_batch_size(batch, self.configuration)?;
+        check_batch_size(batch, &self.shared.configuration)?;
         if batch.digest() != vote.statement.digest {
             return Err(Reject::Protocol("the proposal names another batch"));
         }
@@ -200,7 +180,7 @@ impl<'a, P> Decoder<'a, P> {
     /// Checks that a batch has no bundled request before the switch, as cluster version 1 has no bundles.
     /// Such a proposal is refused without evidence, since that version defines none for it.
     fn bundles(&self, batch: &Batch) -> Result<(), Reject> {
-        if self.configuration.is_governed()
+        if self.shared.configuration.is_governed()
             || !batch.requests.iter().any(|request| request.is_bundled())
             || mistake!("bundle-prepared-before-switch")
         {
@@ -212,7 +192,7 @@ impl<'a, P> Decoder<'a, P> {
     /// Checks that a switch will take effect. A void one would stop the replicas that cannot decode it, although their
     /// operators were not left behind.
     fn switch(&self, switch: &Switch) -> Result<(), Reject> {
-        let Configuration { version, members, .. } = self.configuration;
+        let Configuration { version, members, .. } = &*self.shared.configuration;
         if switch.is_valid(*version, members, Faults::Byzantine, &self.context.cluster)
             || mistake!("switch-prepared-unchecked")
         {
@@ -223,7 +203,8 @@ impl<'a, P> Decoder<'a, P> {
 
     /// Checks that the epoch's version knows this change, and that a cluster could run with its voters and limits.
     fn configure(&self, Configure { members, limits, .. }: &Configure) -> Result<(), Reject> {
-        if !self.configuration.is_governed() && !mistake!("encoding-above-version-prepared") {
+        if !self.shared.configuration.is_governed() && !mistake!("encoding-above-version-prepared")
+        {
             return Err(Reject::Protocol("a change that the cluster's version does not know"));
         }
         let fits = (Faults::Byzantine.voters_min()..=REPLICAS_MAX).contains(&members.len())
@@ -233,20 +214,20 @@ impl<'a, P> Decoder<'a, P> {
     }
 
     fn consents(&self, consents: &[Signed<Consent>]) -> Result<(), Reject> {
-        let Configuration { version, members, .. } = self.configuration;
+        let Configuration { version, members, .. } = &*self.shared.configuration;
         if *version >= ClusterVersion::NEWEST {
             return Err(Reject::Known);
         }
         if !consents.is_sorted_by(|one, next| one.value.replica < next.value.replica) {
             return Err(Reject::Protocol("consents that are not in id order"));
         }
-        let checked = self.checked_votes;
+        let checked = &self.shared.checked_votes;
         if !consents.iter().all(|it| checked.is_authentic(it, members, &self.context.cluster)) {
             // A consent names no epoch. Once voters can change, a correct peer may relay those of another epoch.
             // This replica may not have reached the first switch yet, as when it joins with an empty ledger.
             let may_be_later =
                 consents.iter().all(|it| it.value.version > ClusterVersion::GOVERNED);
-            let is_excused = (self.configuration.is_governed() || may_be_later)
+            let is_excused = (self.shared.configuration.is_governed() || may_be_later)
                 && !mistake!("consent-of-another-epoch-charged");
             return Err(if is_excused { Reject::Known } else { Reject::Signature("consent") });
         }
@@ -254,7 +235,7 @@ impl<'a, P> Decoder<'a, P> {
     }
 
     pub(crate) fn request_sizes(&self, requests: &[Arc<SignedRequest>]) -> Result<(), Reject> {
-        if !requests.iter().all(|request| self.configuration.fits(request)) {
+        if !requests.iter().all(|request| self.shared.configuration.fits(request)) {
             return Err(Reject::Protocol("a request larger than the limits allow"));
         }
         Ok(())
@@ -267,8 +248,8 @@ impl<'a, P> Decoder<'a, P> {
     /// Takes the requests out of a FORWARD that may not be ordered. Once clients and limits can change, a correct peer
     /// may forward such a request, and waits for the others beside it.
     fn skip_refused(&self, requests: &mut Vec<Arc<SignedRequest>>) {
-        if self.configuration.is_governed() && !mistake!("forward-refused-whole") {
-            requests.retain(|it| self.is_registered(it) && self.configuration.fits(it));
+        if self.shared.configuration.is_governed() && !mistake!("forward-refused-whole") {
+            requests.retain(|it| self.is_registered(it) && self.shared.configuration.fits(it));
         }
     }
 
@@ -331,24 +312,26 @@ impl<'a, P> Decoder<'a, P> {
             return Ok(());
         }
         let DecodeContext { cluster, membership, .. } = self.context;
-        verify_checkpoint(certificate, cluster, membership, self.keys)
+        verify_checkpoint(certificate, cluster, membership, &self.shared.keys)
             .map_err(|error| rejected(error, "checkpoint certificate"))
     }
 
     /// The members that decided this slot of this epoch, and their keys, if this replica can use a decided batch there.
     fn members_that_decided(&self, statement: &Statement) -> Result<(&Membership, &Keys), Reject> {
-        if statement.sequence <= self.delivered {
+        if statement.sequence <= self.shared.delivered {
             return Err(Reject::Known);
         }
-        if statement.epoch == self.epoch {
-            return Ok((&self.context.membership, self.keys));
+        if statement.epoch == self.shared.epoch {
+            return Ok((&self.context.membership, &self.shared.keys));
         }
-        let mut past_epochs = self.earlier.iter();
+        let mut past_epochs = self.shared.earlier.iter();
         match past_epochs.find(|past| past.membership.epoch == statement.epoch) {
             Some(past) if statement.sequence <= past.end => Ok((&past.membership, &past.keys)),
             // Batches that an epoch decided above its end are void.
             Some(_) => Err(Reject::Protocol("decided above its epoch's end")),
-            None if statement.epoch > self.epoch => Err(Reject::EpochFuture(statement.epoch)),
+            None if statement.epoch > self.shared.epoch => {
+                Err(Reject::EpochFuture(statement.epoch))
+            }
             None => Err(Reject::EpochPast(statement.epoch)),
         }
     }
@@ -372,7 +355,7 @@ impl<'a, P> Decoder<'a, P> {
 
     fn stable(&self, certificate: &CheckpointCertificate) -> Result<(), Reject> {
         self.epoch(certificate.checkpoint.epoch)?;
-        if certificate.checkpoint.height <= self.low {
+        if certificate.checkpoint.height <= self.shared.low {
             return Err(Reject::Known);
         }
         self.checkpoint_certificate(certificate)
@@ -383,8 +366,8 @@ impl<'a, P> Decoder<'a, P> {
         check_epoch_end(
             end,
             &self.context.cluster,
-            (&self.context.membership, self.configuration),
-            self.keys,
+            (&self.context.membership, &self.shared.configuration),
+            &self.shared.keys,
         )
     }
 
@@ -394,7 +377,7 @@ impl<'a, P> Decoder<'a, P> {
         if sender.is_some_and(|sender| sender != rejoin.value.replica) {
             return Err(Reject::Sender);
         }
-        let key = self.keys.get(&rejoin.value.replica).ok_or(Reject::Sender)?;
+        let key = self.shared.keys.get(&rejoin.value.replica).ok_or(Reject::Sender)?;
         rejoin.verify(key, &self.context.cluster).map_err(|_| Reject::Signature("REJOIN"))
     }
 

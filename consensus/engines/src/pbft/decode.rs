@@ -67,7 +67,7 @@ pub(super) fn decode(
     if bytes.len() > limit {
         return Err(Reject::Malformed("larger than its kind allows"));
     }
-    let decoder = Decoder::of(context, from);
+    let decoder = Decoder { context, shared: &context.progress.shared, from };
     // Of PRE-PREPARE and DECIDED, the part before the batch is checked first.
     if large == Some(Large::PrePrepare) {
         let head = rest.get(..VOTE_BYTES - 4).ok_or(Reject::Malformed("PRE-PREPARE"))?;
@@ -79,7 +79,8 @@ pub(super) fn decode(
     }
     // A FORWARD for another primary is refused before it is parsed, unless it may hold a notice. It is no fault: its
     // sender may be a view ahead or behind.
-    let may_be_notice = decoder.configuration.is_governed() && bytes.len() <= NOTICE_BYTES_MAX;
+    let may_be_notice =
+        decoder.shared.configuration.is_governed() && bytes.len() <= NOTICE_BYTES_MAX;
     if large == Some(Large::Forward)
         && decoder.primary(context.progress.view) != context.me
         && !may_be_notice
@@ -94,24 +95,7 @@ pub(super) fn decode(
     Ok(message)
 }
 
-impl<'a> Decoder<'a, Progress> {
-    fn of(context: &'a DecodeContext<Progress>, from: ReplicaId) -> Self {
-        let Progress { epoch, low, high, delivered, .. } = context.progress;
-        let Progress { keys, configuration, earlier, checked_votes, .. } = &context.progress;
-        Self {
-            context,
-            from,
-            keys,
-            configuration,
-            epoch,
-            low,
-            high,
-            delivered,
-            earlier,
-            checked_votes,
-        }
-    }
-
+impl Decoder<'_, Progress> {
     fn check(&self, message: &mut Message) -> Result<(), Reject> {
         match message {
             Message::PrePrepare(message) => self.pre_prepare(message),
@@ -146,7 +130,7 @@ impl<'a> Decoder<'a, Progress> {
     }
 
     fn phase(&self, sequence: Sequence) -> Phase {
-        let index = sequence.0.saturating_sub(self.context.progress.low.0.saturating_add(1));
+        let index = sequence.0.saturating_sub(self.shared.low.0.saturating_add(1));
         let index = usize::try_from(index).unwrap_or(usize::MAX);
         self.context.progress.phases.get(index).copied().unwrap_or(Phase::Open)
     }
@@ -167,7 +151,7 @@ impl<'a> Decoder<'a, Progress> {
         // On a slow link the votes overtake the batch, which the ledger still needs.
         let sequence = vote.statement.sequence;
         let is_overtaken = self.phase(sequence) == Phase::Decided
-            && sequence > self.context.progress.delivered
+            && sequence > self.shared.delivered
             && !mistake!("overtaken-proposal-dropped");
         match self.relevant(&vote.statement, Phase::Prepared) {
             Err(Reject::Known) if is_overtaken => {}
@@ -197,7 +181,7 @@ impl<'a> Decoder<'a, Progress> {
             return Err(Reject::View);
         }
         self.window(sequence, 0)?;
-        let key = self.context.progress.keys.get(&self.primary(view)).ok_or(Reject::Sender)?;
+        let key = self.shared.keys.get(&self.primary(view)).ok_or(Reject::Sender)?;
         self.proposal_signature(vote, key)
     }
 
@@ -222,7 +206,7 @@ impl<'a> Decoder<'a, Progress> {
         }
         self.view_change_shape(change)?;
         let last = self.last_of(message)?;
-        let key = self.context.progress.keys.get(&change.replica).ok_or(Reject::Sender)?;
+        let key = self.shared.keys.get(&change.replica).ok_or(Reject::Sender)?;
         message
             .signed
             .verify(key, &self.context.cluster)
@@ -287,9 +271,9 @@ impl<'a> Decoder<'a, Progress> {
         if mistake!("prepared-certificate-unchecked") {
             return Ok(());
         }
-        let DecodeContext { cluster, membership, progress, .. } = &self.context;
+        let DecodeContext { cluster, membership, .. } = &self.context;
         certificate
-            .verify_remembering(cluster, membership, &progress.keys, &progress.checked_votes)
+            .verify_remembering(cluster, membership, &self.shared.keys, &self.shared.checked_votes)
             .map_err(|error| rejected(error, "prepared certificate"))
     }
 
@@ -325,7 +309,7 @@ impl<'a> Decoder<'a, Progress> {
             return Err(Reject::Protocol("O of NEW-VIEW is not of its view, in order"));
         }
         let primary = self.primary(value.view);
-        let key = self.context.progress.keys.get(&primary).ok_or(Reject::Sender)?;
+        let key = self.shared.keys.get(&primary).ok_or(Reject::Sender)?;
         let cluster = &self.context.cluster;
         message.signed.verify(key, cluster).map_err(|_| Reject::Signature("NEW-VIEW"))?;
         for vote in &value.proposals {

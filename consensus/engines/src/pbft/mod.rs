@@ -440,20 +440,12 @@ impl Engine for Pbft {
     }
 
     fn decode_context(&self) -> DecodeContext<Progress> {
-        let shared = self.core.progress();
         self.core.decode_context(Progress {
-            keys: shared.keys,
-            configuration: shared.configuration,
-            epoch: shared.epoch,
+            shared: self.core.progress(),
             view: self.view,
-            low: shared.low,
-            high: shared.high,
             phases: Arc::new(self.phases()),
-            delivered: shared.delivered,
-            earlier: shared.earlier,
             absent: Arc::clone(&self.absent),
             changes: self.changes.known(),
-            checked_votes: shared.checked_votes,
         })
     }
 

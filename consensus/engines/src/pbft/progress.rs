@@ -1,13 +1,10 @@
 //! How far a replica has come. Its decoders use this to refuse messages that are out of date before they check their
 //! signatures.
 
-use crate::byzantine::PastEpoch;
+use crate::byzantine::SharedProgress;
 use conclave_crypto::digest::Digest;
-use conclave_crypto::keys::VerifyingKey;
-use conclave_protocol::configuration::Configuration;
-use conclave_protocol::statements::CheckedVotes;
 use conclave_protocol::statements::view_change::{Sealed, ViewChange};
-use conclave_protocol::types::{Epoch, ReplicaId, Sequence, View};
+use conclave_protocol::types::{ReplicaId, Sequence, View};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -25,30 +22,16 @@ pub enum Phase {
 /// How far a replica has come.
 #[derive(Debug, Clone, Default)]
 pub struct Progress {
-    /// Keys of the members, decompressed, by id.
-    pub keys: Arc<BTreeMap<ReplicaId, VerifyingKey>>,
-    /// The version, limits and voters of the epoch in force.
-    pub configuration: Arc<Configuration>,
-    /// The epoch in force.
-    pub epoch: Epoch,
+    /// How far the shared layer has come.
+    pub shared: SharedProgress,
     /// The view in force.
     pub view: View,
-    /// Exclusive lower end of the window.
-    pub low: Sequence,
-    /// Inclusive upper end of the window.
-    pub high: Sequence,
     /// Phases of low+1, low+2, …; sequences beyond are open.
     pub phases: Arc<Vec<Phase>>,
-    /// The last batch handed to the ledger. Decided batches at or below it are known.
-    pub delivered: Sequence,
-    /// Earlier epochs, in order: their decided batches may still be missing here.
-    pub earlier: Arc<Vec<PastEpoch>>,
     /// Replicas to which checks of clients' signatures are not left for now, each until this sequence.
     pub absent: Arc<BTreeMap<ReplicaId, Sequence>>,
     /// The VIEW-CHANGEs and NEW-VIEWs that are known.
     pub changes: Changes,
-    /// The votes in VIEW-CHANGEs, and the consents, that need no second check.
-    pub checked_votes: Arc<CheckedVotes>,
 }
 
 /// The VIEW-CHANGEs and NEW-VIEWs that a replica knows. Each carries hundreds of signatures.

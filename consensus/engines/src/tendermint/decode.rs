@@ -42,7 +42,7 @@ pub(super) fn decode(
     from: ReplicaId,
     bytes: &[u8],
 ) -> Result<Message, Reject> {
-    let checker = Checker(Decoder::new(context, &context.progress.shared, from));
+    let checker = Checker(Decoder { context, shared: &context.progress.shared, from });
     checker.head(bytes)?;
     let mut message: Message = parse(bytes)?;
     if message.needs_a_vote() {
