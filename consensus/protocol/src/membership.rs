@@ -29,7 +29,7 @@ pub struct Member {
 ///
 /// Invariants: 1 ≤ n ≤ 1,000 with distinct ids, keys and addresses (n ≥ 4 is asked of a PBFT
 /// genesis where it is parsed).
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Membership {
     /// The epoch this membership is in force for.
     pub epoch: Epoch,

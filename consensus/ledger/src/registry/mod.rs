@@ -96,7 +96,7 @@ const VERSION: &[u8] = b"version/";
 const ROWS_PER_READ: usize = 128;
 
 /// The registry's table, parsed.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 #[cfg_attr(feature = "simulation", derive(PartialEq))]
 pub struct Registry {
     clients: BTreeMap<ClientId, Arc<ClientEntry>>,
@@ -146,11 +146,11 @@ impl Registry {
     /// # Errors
     /// Never, since it decodes only rows that it encoded itself.
     pub fn of_genesis(genesis: &Genesis) -> Result<Self, StorageError> {
-        let mut rows = Rows::default();
+        let mut registry = Self::default();
         for (key, value) in Self::genesis_rows(genesis) {
-            rows.take(&key, value)?;
+            registry.take(&key, value)?;
         }
-        rows.finish()
+        registry.finish()
     }
 
     /// Reads the table.
@@ -158,7 +158,7 @@ impl Registry {
     /// # Errors
     /// When the storage fails or holds something else than was written.
     pub fn load<S: Storage>(storage: &S) -> Result<Self, StorageError> {
-        let mut rows = Rows::default();
+        let mut registry = Self::default();
         let mut from = Vec::new();
         // Ends after the table's last row.
         loop {
@@ -166,10 +166,10 @@ impl Registry {
             let Some((last, _)) = read.last() else { break };
             from = conclave_protocol::kv::after(last);
             for (key, value) in read {
-                rows.take(&key, value)?;
+                registry.take(&key, value)?;
             }
         }
-        rows.finish()
+        registry.finish()
     }
 
     /// Whether both hold the same state, whether or not their rosters were published.
@@ -329,36 +329,14 @@ impl Registry {
         self.membership = Arc::new(next);
         self.changed = true;
     }
-}
 
-/// The table as it is read, row by row.
-#[derive(Default)]
-struct Rows {
-    clients: BTreeMap<ClientId, Arc<ClientEntry>>,
-    organizations: Vec<String>,
-    membership: Option<Membership>,
-    base: Sequence,
-    rejoins: BTreeMap<ReplicaId, Timestamp>,
-    governed: Option<Governed>,
-    added_by: BTreeMap<ClientId, ClientId>,
-    callable: BTreeMap<ClientId, BTreeSet<String>>,
-    former_keys: BTreeSet<PublicKey>,
-    deployments: Deployments,
-    event_prefixes: EventPrefixes,
-    extended_proposals: Proposals,
-    runs: BTreeMap<String, Vec<DeployRun>>,
-    modules: BTreeMap<String, Translation>,
-    switches: BTreeMap<ClusterVersion, Sequence>,
-    seals: Seals,
-}
-
-impl Rows {
+    /// Takes in one row of the table.
     fn take(&mut self, key: &[u8], value: Vec<u8>) -> Result<(), StorageError> {
         if key.starts_with(CLIENT) {
             let client: ClientEntry = parse("a client", &value)?;
             self.clients.insert(client.key, Arc::new(client));
         } else if key == MEMBERSHIP {
-            self.membership = Some(parse("the membership", &value)?);
+            self.membership = Arc::new(parse("the membership", &value)?);
         } else if key.starts_with(ORGANIZATION) {
             let name = String::from_utf8(value).map_err(|_| corrupt("an organization"))?;
             self.organizations.push(name);
@@ -405,51 +383,17 @@ impl Rows {
         Ok(())
     }
 
-    fn finish(self) -> Result<Registry, StorageError> {
-        let Self {
-            clients,
-            organizations,
-            membership,
-            base,
-            rejoins,
-            governed,
-            added_by,
-            callable,
-            former_keys,
-            deployments,
-            event_prefixes,
-            extended_proposals,
-            runs,
-            modules,
-            switches,
-            seals,
-        } = self;
-        let membership = Arc::new(membership.ok_or_else(|| corrupt("the missing membership"))?);
-        let membership_digest = governed
+    /// Completes a registry that has taken in all rows.
+    fn finish(mut self) -> Result<Self, StorageError> {
+        if self.membership.members.is_empty() {
+            return Err(corrupt("the missing membership"));
+        }
+        self.membership_digest = self
+            .governed
             .as_ref()
-            .map_or_else(|| membership.digest(), |it| it.configuration.members_digest);
-        Ok(Registry {
-            clients,
-            organizations,
-            membership,
-            membership_digest,
-            base,
-            rejoins,
-            governed,
-            added_by,
-            callable,
-            former_keys,
-            deployments,
-            event_prefixes,
-            extended_proposals,
-            runs,
-            modules,
-            switches,
-            seals_digest: seals.digest(),
-            seals,
-            revoked: Vec::new(),
-            changed: false,
-        })
+            .map_or_else(|| self.membership.digest(), |it| it.configuration.members_digest);
+        self.seals_digest = self.seals.digest();
+        Ok(self)
     }
 }
 
