@@ -8,7 +8,7 @@ use conclave_benches::put;
 use conclave_consensus::host::{LedgerTask, ReplicaEvent, ReplicaHost, ReplicaOutput};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::keys::SecretKey;
-use conclave_engines::byzantine::EngineConfig;
+use conclave_engines::byzantine::{EngineConfig, initial_records};
 use conclave_engines::engine::{Engine, Input, To};
 use conclave_engines::pbft::Pbft;
 use conclave_protocol::decision::{Checkpointed, Committed, LedgerTip};
@@ -102,8 +102,7 @@ impl Network {
                 genesis: genesis.clone(),
                 seed: 1,
             };
-            let journal =
-                Pbft::initial_records().into_iter().map(|record| (record.key, record.bytes));
+            let journal = initial_records().into_iter().map(|record| (record.key, record.bytes));
             let (engine, effects) =
                 Pbft::recover(config, journal.collect(), tip(), NOW).expect("a new journal");
             let replica = ReplicaHost::new(engine, effects);

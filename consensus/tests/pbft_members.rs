@@ -8,7 +8,7 @@ use crate::common::driver::{Driver, journal_of};
 use crate::common::fixture::{client_key, member, replica_key, request};
 use crate::common::governance::{Edit, GOVERNOR};
 use conclave_crypto::digest::Digest;
-use conclave_engines::byzantine::EngineConfig;
+use conclave_engines::byzantine::{EngineConfig, initial_records};
 use conclave_engines::engine::{Engine, Input};
 use conclave_engines::pbft::Pbft;
 use conclave_engines::pbft::message::Message;
@@ -41,7 +41,7 @@ fn all_enter(network: &mut PbftCluster, epoch: u64) {
 }
 
 fn new_disk(network: &PbftCluster) -> Disk {
-    Disk { journal: journal_of(Pbft::initial_records()), ledger: Ledger::new(&network.genesis) }
+    Disk { journal: journal_of(initial_records()), ledger: Ledger::new(&network.genesis) }
 }
 
 fn start(network: &mut PbftCluster, id: u16) {

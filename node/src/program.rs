@@ -19,7 +19,7 @@ use conclave_config::home::ownership::KeepOwner;
 use conclave_config::program::command_line::{
     CompletionsArgs, ManualArgs, without_empty_variables,
 };
-use conclave_engines::byzantine::{EngineConfig, RecoverError};
+use conclave_engines::byzantine::{EngineConfig, RecoverError, rejoin_marker};
 use conclave_engines::pbft::Pbft;
 use conclave_engines::raft::RaftConfig;
 use conclave_engines::raft::family::Family;
@@ -234,12 +234,12 @@ fn start(args: StartArgs) -> Result<(), CommandError> {
     // The one place that chooses the engine.
     let ended = match home.protocol {
         EngineKind::Pbft => {
-            let lost_journal = LostJournal::Rejoin(Pbft::rejoin_marker);
+            let lost_journal = LostJournal::Rejoin(rejoin_marker);
             let start = EngineStart { lost_journal, hands_over: true, recover: recover_pbft };
             server::run(args.home, home, version, &shutdown, start)
         }
         EngineKind::Tendermint => {
-            let lost_journal = LostJournal::Rejoin(Tendermint::rejoin_marker);
+            let lost_journal = LostJournal::Rejoin(rejoin_marker);
             let start = EngineStart { lost_journal, hands_over: true, recover: recover_tendermint };
             server::run(args.home, home, version, &shutdown, start)
         }

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot set its stage fails")]
 
 use crate::support;
+use conclave_engines::byzantine::rejoin_marker;
 
 use clap::Parser as _;
 use conclave_config::ExitCode;
@@ -409,7 +410,7 @@ fn start_with(
     let any = "127.0.0.1:0".parse().unwrap();
     (home.listen_address, home.client_listen_address, home.config.http_address) = (any, any, None);
     let start = EngineStart::<Pbft> {
-        lost_journal: LostJournal::Rejoin(Pbft::rejoin_marker),
+        lost_journal: LostJournal::Rejoin(rejoin_marker),
         hands_over: false,
         recover,
     };

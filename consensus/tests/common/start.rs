@@ -1,7 +1,7 @@
 //! How a harness starts each engine.
 
 use crate::common::fixture::replica_key;
-use conclave_engines::byzantine::EngineConfig;
+use conclave_engines::byzantine::{EngineConfig, initial_records};
 use conclave_engines::engine::{Effect, Engine, JournalKey, Record};
 use conclave_engines::pbft::Pbft;
 use conclave_engines::raft::{Raft, RaftConfig};
@@ -40,7 +40,7 @@ pub trait Startable: Engine + Sized {
 
 impl Startable for Pbft {
     fn initial() -> Vec<Record> {
-        Self::initial_records()
+        initial_records()
     }
 
     fn start(start: Start) -> Started<Self> {
@@ -51,7 +51,7 @@ impl Startable for Pbft {
 
 impl Startable for Tendermint {
     fn initial() -> Vec<Record> {
-        Self::initial_records()
+        initial_records()
     }
 
     fn start(start: Start) -> Started<Self> {

@@ -5,7 +5,7 @@ pub(crate) mod translation;
 
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
-use conclave_engines::byzantine::{EngineConfig, RecoverError, SharedProgress};
+use conclave_engines::byzantine::{EngineConfig, RecoverError, SharedProgress, rejoin_marker};
 use conclave_engines::engine::{DecodeContext, Effect, Engine, JournalKey, Record};
 use conclave_engines::pbft::{self, Pbft};
 use conclave_engines::raft::family::Family;
@@ -132,7 +132,7 @@ impl Simulated for Pbft {
     }
 
     fn rejoin_marker(nonce: Digest) -> Option<Record> {
-        Some(Self::rejoin_marker(nonce))
+        Some(rejoin_marker(nonce))
     }
 
     fn said(message: &Self::Message) -> AnyMessage<'_> {
@@ -157,7 +157,7 @@ impl Simulated for Tendermint {
     }
 
     fn rejoin_marker(nonce: Digest) -> Option<Record> {
-        Some(Self::rejoin_marker(nonce))
+        Some(rejoin_marker(nonce))
     }
 
     fn said(message: &Self::Message) -> AnyMessage<'_> {

@@ -3,6 +3,7 @@
 use super::corpus::{Maker, NOW, first_start};
 use super::{FuzzTarget, FuzzVerdict};
 use conclave_crypto::signature::Signature;
+use conclave_engines::byzantine::initial_records;
 use conclave_engines::byzantine::message::{Decided, SharedMessage};
 use conclave_engines::engine::{Effect, Engine, Input, To};
 use conclave_engines::tendermint::Tendermint;
@@ -47,7 +48,7 @@ pub(super) fn target(maker: &Maker) -> FuzzTarget {
 
 /// A new replica whose peers have told it that they know no vote of it.
 fn voting_engine() -> Tendermint {
-    let records = Tendermint::initial_records().into_iter().map(|it| (it.key, it.bytes)).collect();
+    let records = initial_records().into_iter().map(|it| (it.key, it.bytes)).collect();
     let (config, tip) = first_start();
     let (mut engine, _) = Tendermint::recover(config, records, tip, NOW).expect("a new journal");
     for effect in engine.handle(Input::Tick { monotonic_ms: 0, wall: NOW }) {

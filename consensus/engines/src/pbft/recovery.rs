@@ -10,11 +10,10 @@ use super::signer::Signer;
 use super::suspect::Suspecting;
 use super::view_change::ViewChanges;
 use super::{Due, Pbft};
-use crate::byzantine::{self, Core, EngineConfig, Journal, RecoverError};
+use crate::byzantine::{Core, EngineConfig, Journal, RecoverError};
 use crate::checkpoint_lag::CheckpointLag;
-use crate::engine::{Effect, JournalKey, Record};
+use crate::engine::{Effect, JournalKey};
 use crate::requests::Pace;
-use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};
 use conclave_protocol::decision::LedgerTip;
 use conclave_protocol::message::Batch;
@@ -26,18 +25,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 impl Pbft {
-    /// The records of a new journal, see [`byzantine::initial_records`].
-    #[must_use]
-    pub fn initial_records() -> Vec<Record> {
-        byzantine::initial_records()
-    }
-
-    /// The first record of a journal that replaces a lost one, see [`byzantine::rejoin_marker`].
-    #[must_use]
-    pub fn rejoin_marker(nonce: Digest) -> Record {
-        byzantine::rejoin_marker(nonce)
-    }
-
     /// The engine as it is after a start, and the effects to carry out first.
     ///
     /// # Errors

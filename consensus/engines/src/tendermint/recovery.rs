@@ -9,12 +9,11 @@ use super::height::Height;
 use super::message::{Message, PRECOMMIT, PREVOTE};
 use super::own_votes::NewestVotes;
 use super::record::{self, Lock, Position};
-use crate::byzantine::{self, Core, EngineConfig, Journal, RecoverError};
+use crate::byzantine::{Core, EngineConfig, Journal, RecoverError};
 use crate::checkpoint_lag::CheckpointLag;
-use crate::engine::{Effect, JournalKey, Record};
+use crate::engine::{Effect, JournalKey};
 use crate::journaled::{BatchStanding, Journaled, JournaledBatch};
 use crate::requests::Pace;
-use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};
 use conclave_protocol::decision::{Committed, LedgerTip};
 use conclave_protocol::message::Batch;
@@ -25,19 +24,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl Tendermint {
-    /// The records that `init` writes into a new journal. No votes were cast before them.
-    #[must_use]
-    pub fn initial_records() -> Vec<Record> {
-        byzantine::initial_records()
-    }
-
-    /// The record with which an empty journal takes the place of a lost or rolled back one. Each such journal needs a
-    /// new nonce.
-    #[must_use]
-    pub fn rejoin_marker(nonce: Digest) -> Record {
-        byzantine::rejoin_marker(nonce)
-    }
-
     /// The engine as it is after a start, and the effects to carry out first.
     ///
     /// # Errors
