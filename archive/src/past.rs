@@ -105,7 +105,7 @@ impl Archive {
             Some(from) => {
                 let first = from.position.height.max(Sequence(1));
                 self.scan(genesis, keys, (first, last), &mut |changed| {
-                    let start = ChangePlace::new(changed.position, 0);
+                    let start = ChangePlace { position: changed.position, step: 0 };
                     if !changed.unlisted.is_empty() && start >= from {
                         pager.page.full_votes.push(changed.position);
                     }

@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 
 /// The last generation that a prefix had in an earlier cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SavedSeal {
     /// That cluster.
     pub cluster: Digest,
@@ -29,12 +28,6 @@ struct SavedSealLine {
 }
 
 impl SavedSeal {
-    /// This generation of this cluster.
-    #[must_use]
-    pub fn new(cluster: Digest, generation: Signed<Generation>) -> Self {
-        Self { cluster, generation }
-    }
-
     /// Its line, without a line feed.
     ///
     /// # Panics

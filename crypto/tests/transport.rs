@@ -96,7 +96,8 @@ fn a_policer_drops_few_packets_and_its_rate_is_used() {
     let policer =
         Line { rate: Some(625e3), queue: Duration::from_millis(50), polices: true, ..FAST };
     let mut network = Network::new(1, &[policer, FAST]);
-    let end = network.connect(&TransportLimits::peer().with_mtu(1452).config(), 0, 1);
+    let end =
+        network.connect(&TransportLimits { mtu: 1452, ..TransportLimits::peer() }.config(), 0, 1);
     let sender = (end, network.ends[end].open(BODIES));
     let received = saturate(&mut network, &[sender], Duration::from_secs(20))[0];
     let (offered, dropped) = network.offered_and_dropped(0);
@@ -148,7 +149,7 @@ fn a_far_peer_gets_a_stream_window_each_round_trip() {
 
 /// Connects two members with wide windows, and returns the sender's end.
 fn connect_wide(network: &mut Network) -> usize {
-    let limits = TransportLimits::peer().with_mtu(1452).wide();
+    let limits = TransportLimits { mtu: 1452, ..TransportLimits::peer() }.wide();
     let end = network.connect(&limits.config(), 0, 1);
     network.ends[end + 1].connection().set_receive_window(limits.connection_window());
     end

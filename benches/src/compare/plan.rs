@@ -594,6 +594,6 @@ impl Plan {
     pub(super) fn growth_loops(&self, case: &Case) -> Loops {
         let loops = case.loops(Duration::ZERO, Duration::from_secs_f64(self.duration_s));
         let size = self.growth_value_bytes.unwrap_or(VALUE_BYTES);
-        Loops { size, keys: Keys::in_order(self.keys_order), ..loops }
+        Loops { size, keys: Keys { order: self.keys_order, overwrite: None }, ..loops }
     }
 }

@@ -348,7 +348,10 @@ mod tests {
         figures.growth.push(Growth::new(case));
         assert!(markdown(&figures).contains("with random keys and values of 64 bytes"));
         let loops = figures.plan.growth_loops(&case);
-        assert_eq!((loops.keys, loops.size), (Keys::in_order(KeysOrder::Random), 64));
+        assert_eq!(
+            (loops.keys, loops.size),
+            (Keys { order: KeysOrder::Random, overwrite: None }, 64)
+        );
     }
 
     #[test]

@@ -123,12 +123,6 @@ impl TransportLimits {
         }
     }
 
-    /// The same limits with another packet size.
-    #[must_use]
-    pub const fn with_mtu(self, mtu: u16) -> Self {
-        Self { mtu, ..self }
-    }
-
     /// The same limits with windows for a distant sender. The connection's own window is narrow until the receiver knows the
     /// sender, and sets it to [`Self::connection_window`].
     #[must_use]

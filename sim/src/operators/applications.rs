@@ -58,7 +58,12 @@ impl Operators {
         let mut limited = |key: &SecretKey, role| {
             let names = [application, "other"].into_iter().filter(|_| self.random.chance(500));
             let join = Join::sign(key, &keys::organization(0), None);
-            extended::LimitedClient::new(join, role, Vec::new(), names.map(str::to_owned).collect())
+            extended::LimitedClient {
+                join,
+                role,
+                prefix: Vec::new(),
+                applications: names.map(str::to_owned).collect(),
+            }
         };
         let add = |client| extended::Operation::AddLimitedClient(Box::new(client)).encode();
         let mut steps = vec![

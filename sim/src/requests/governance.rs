@@ -85,12 +85,12 @@ impl Draw<'_> {
             0 | 1 => Operation::RemoveClient { key, with_added: self.random.chance(500) },
             2 => Operation::NameClient { key, name: self.guest() },
             form => {
-                let new = LimitedClient::new(
-                    self.join(&organization, None),
-                    self.pick(&ROLES),
-                    self.pick(&PREFIXES).into(),
-                    self.some(2, Self::application),
-                );
+                let new = LimitedClient {
+                    join: self.join(&organization, None),
+                    role: self.pick(&ROLES),
+                    prefix: self.pick(&PREFIXES).into(),
+                    applications: self.some(2, Self::application),
+                };
                 let operations = if form < 7 {
                     new.unlimited().encode()
                 } else {

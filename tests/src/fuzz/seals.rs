@@ -49,11 +49,15 @@ pub(super) fn targets() -> Vec<FuzzTarget> {
             let read = recipient_file::parse(Path::new("file"), text, &CLUSTER);
             read.inspect(|it| assert_eq!(*it, recipient)).is_ok()
         }),
-        file("saved-seal", &[&SavedSeal::new(CLUSTER, signed.clone()).line()], move |text| {
-            SavedSeal::parse(text.as_bytes())
-                .inspect(|it| assert_eq!(it.generation, signed))
-                .is_some()
-        }),
+        file(
+            "saved-seal",
+            &[&SavedSeal { cluster: CLUSTER, generation: signed.clone() }.line()],
+            move |text| {
+                SavedSeal::parse(text.as_bytes())
+                    .inspect(|it| assert_eq!(it.generation, signed))
+                    .is_some()
+            },
+        ),
         disclosures(),
     ]
 }

@@ -20,19 +20,13 @@ const FILL_BYTES: usize = 128 << 10;
 pub struct Keys {
     /// The order in which keys are written; a store has more work with random keys
     #[arg(long = "keys-order", value_enum, default_value_t, conflicts_with_all = ["reads", "history"], value_name = "ORDER")]
-    pub(super) order: KeysOrder,
+    pub order: KeysOrder,
     /// Writes the same N keys again and again, so that the state stops growing
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..), conflicts_with_all = ["reads", "history"], value_name = "N")]
-    pub(super) overwrite: Option<u64>,
+    pub overwrite: Option<u64>,
 }
 
 impl Keys {
-    /// New keys in this order.
-    #[must_use]
-    pub fn in_order(order: KeysOrder) -> Self {
-        Self { order, overwrite: None }
-    }
-
     /// The options that select these keys, each after a space; defaults are left out.
     pub(super) fn options(self) -> String {
         let order = Some(self.order).filter(|order| *order != KeysOrder::default());

@@ -155,12 +155,12 @@ impl Add {
             if role != Role::Reader {
                 remark = callable.check(client, overview, is_confined).await?;
                 if let Some(names) = callable.limit(is_confined) {
-                    return Ok(Decision::of_limited(LimitedClient::new(
+                    return Ok(Decision::of_limited(LimitedClient {
                         join,
                         role,
                         prefix,
-                        Vec::from_iter(names),
-                    )));
+                        applications: Vec::from_iter(names),
+                    }));
                 }
             }
             Ok(Decision::unchecked(Operation::AddClient { join, role, prefix }))

@@ -53,7 +53,7 @@ impl<'a> HistoryTable<'a> {
         let hash = row.try_get::<_, &str>("block")?.parse().map_err(|_| claim.foreign(SUFFIX))?;
         let stored = Some(HistoryPosition {
             first: Sequence(number("first_height")?),
-            next: ChangePlace::new(position, number("next_step")? as u32),
+            next: ChangePlace { position, step: number("next_step")? as u32 },
             known: (Sequence(number("height")?), hash),
             since: row.try_get("since")?,
             decryption: row.try_get("options")?,

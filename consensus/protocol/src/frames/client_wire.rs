@@ -236,14 +236,6 @@ pub struct Transfer {
     pub took_ms: u64,
 }
 
-impl Transfer {
-    /// A transfer of this size and duration.
-    #[must_use]
-    pub fn new(bytes: u64, took_ms: u64) -> Self {
-        Self { bytes, took_ms }
-    }
-}
-
 /// The part of a replica's home that has to match the ledger's entry for the replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -239,12 +239,6 @@ impl Operation {
 }
 
 impl LimitedClient {
-    /// The client of this join file.
-    #[must_use]
-    pub fn new(join: Signed<Join>, role: Role, prefix: Vec<u8>, applications: Vec<String>) -> Self {
-        Self { join, role, prefix, applications }
-    }
-
     /// The operation that would add it without a limit.
     #[must_use]
     pub fn unlimited(&self) -> super::Operation {

@@ -63,12 +63,6 @@ pub enum ChangeCause {
 }
 
 impl ChangePlace {
-    /// This step of a request.
-    #[must_use]
-    pub fn new(position: RequestPosition, step: u32) -> Self {
-        Self { position, step }
-    }
-
     /// The place before all changes of this block.
     #[must_use]
     pub fn start_of(height: Sequence) -> Self {

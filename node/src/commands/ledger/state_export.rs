@@ -134,7 +134,7 @@ pub(in crate::commands) fn seal_lines(
         };
         let generation = stored_generation(tables, &seal.prefix, number)?.ok_or_else(missing)?;
         next = generation.value.last_before_takeover();
-        lines.push(SavedSeal::new(cluster, generation).line());
+        lines.push(SavedSeal { cluster, generation }.line());
     }
     Ok(lines.join("\n"))
 }

@@ -87,7 +87,7 @@ impl Transfers {
         if bytes > LARGE_BYTES
             && recent(times.slowest, MEMORY, now).is_none_or(|it| it.took_ms <= took_ms)
         {
-            times.slowest = Some((Transfer::new(bytes as u64, took_ms), now));
+            times.slowest = Some((Transfer { bytes: bytes as u64, took_ms }, now));
         }
         let due = queued + 2 * times.shortest_round_trip.unwrap_or_default() + SLACK;
         let (busy, overdue) = Default::default();
@@ -103,7 +103,7 @@ impl Transfers {
         period.overdue += now - due.max(period.last);
         period.last = now;
         if let Some(period) = times.period.take_if(|it| now - it.begin >= PERIOD) {
-            let carried = Transfer::new(period.bytes, millis(period.busy));
+            let carried = Transfer { bytes: period.bytes, took_ms: millis(period.busy) };
             times.saturated =
                 (period.overdue >= (now - period.begin) / 4).then_some((carried, now));
         }
@@ -136,7 +136,9 @@ mod tests {
 
     #[test]
     fn a_link_is_saturated_if_its_frames_take_longer_than_the_distance_explains() {
-        for (round_trip_ms, expected) in [(1, Some(Transfer::new(400_000, 10_000))), (100, None)] {
+        for (round_trip_ms, expected) in
+            [(1, Some(Transfer { bytes: 400_000, took_ms: 10_000 })), (100, None)]
+        {
             let (transfers, start) = (Transfers::default(), Instant::now());
             let at = |frame: u32| start + frame * Duration::from_millis(125);
             transfers.set_round_trip(Duration::from_millis(round_trip_ms));
@@ -152,9 +154,9 @@ mod tests {
         let at = |second| start + Duration::from_secs(second);
         transfers.record(1 << 20, at(0), at(9));
         transfers.record(1 << 16, at(9), at(10));
-        assert_eq!(transfers.slowest(at(308)), Some(Transfer::new(1 << 20, 9_000)));
+        assert_eq!(transfers.slowest(at(308)), Some(Transfer { bytes: 1 << 20, took_ms: 9_000 }));
         assert_eq!(transfers.slowest(at(309)), None);
         transfers.record(1 << 16, at(400), at(401));
-        assert_eq!(transfers.slowest(at(401)), Some(Transfer::new(1 << 16, 1_000)));
+        assert_eq!(transfers.slowest(at(401)), Some(Transfer { bytes: 1 << 16, took_ms: 1_000 }));
     }
 }
