@@ -7,6 +7,7 @@
 )]
 
 use crate::common;
+use conclave_protocol::statements::CheckedVotes;
 
 use common::cluster::PbftCluster;
 use common::fixture::replica_key;
@@ -47,7 +48,7 @@ fn a_certificate_needs_a_quorum_of_distinct_members_of_its_epoch() {
     };
     let judged = |signers: &[u16], members: &Membership| {
         [
-            prepared(signers).verify(&cluster, members, &keys).is_ok(),
+            prepared(signers).verify(&cluster, members, &keys, &CheckedVotes::default()).is_ok(),
             committed(signers).verify(&cluster, members, &keys).is_ok(),
             verify_checkpoint(&stable(signers), &cluster, members, &keys).is_ok(),
         ]
@@ -56,7 +57,10 @@ fn a_certificate_needs_a_quorum_of_distinct_members_of_its_epoch() {
     assert_eq!(judged(&[0, 1, 2], &later), [false; 3], "of another epoch");
     assert_eq!(judged(&[0, 1], &members), [false; 3], "one signer less");
     assert_eq!(judged(&[0, 1, 1], &members), [false; 3], "one signer twice");
-    assert!(prepared(&[0, 0, 1]).verify(&cluster, &members, &keys).is_err(), "the primary twice");
+    assert!(
+        prepared(&[0, 0, 1]).verify(&cluster, &members, &keys, &CheckedVotes::default()).is_err(),
+        "the primary twice"
+    );
     let bytes = wire::encode(&committed(&[0, 1, 2]));
     let proves = |sequence, batch| {
         verify_commit_certificate(&cluster, &members, &bytes, Sequence(sequence), &batch).is_ok()

@@ -24,7 +24,8 @@ pub fn before(cluster: &Cluster) -> Proxies {
     }
     let homes: Vec<&Path> = cluster.nodes.iter().map(|node| node.home.as_path()).collect();
     let back = |id, _| SocketAddr::from((cluster.network().host(FIRST_HOST + id), PORT));
-    Proxies::before(&cluster.genesis(), &homes, back).unwrap_or_else(|it| panic!("{}", it.message))
+    Proxies::before(&cluster.genesis(), &homes, &[], back)
+        .unwrap_or_else(|it| panic!("{}", it.message))
 }
 
 /// Makes a replica listen for clients [`behind`] its address in the genesis. Returns that address, which is then free for a proxy.

@@ -560,8 +560,8 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
             let (registry, height) = (self.executor.registry(), self.executor.height());
             let organization = |key: &ClientId| registry.client(key).map(|it| &it.organization);
             let own = organization(client);
-            self.reads.end_turn(client, height);
-            self.reads.end_turn_of(|key| organization(key) == own, height);
+            self.reads.end_turn(|it| it == client, height);
+            self.reads.end_turn(|key| organization(key) == own, height);
         }
     }
 }

@@ -164,7 +164,7 @@ impl<S: Storage> TransferHost<S> {
             epochs: ProvenEpochs::new(cluster, members.clone(), Arc::clone(&keys)),
             peers: BTreeSet::new(),
             serving: Serving::new(reader.clone(), keys.sizes()),
-            fetch: StateFetch::new(keys, cluster).with_storage(storage.clone()),
+            fetch: StateFetch::new(keys, cluster, Some(storage.clone())),
             pruner: Pruner::new(storage.clone(), reader.clone()),
             unfilled: None,
             storage,

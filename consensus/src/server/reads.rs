@@ -99,13 +99,8 @@ impl<C> Reads<C> {
         self.lock().due.first_key_value().is_some_and(|((from, _), _)| *from <= height)
     }
 
-    /// Puts the reads of a client that may run at this height behind those of all other clients.
-    pub fn end_turn(&self, client: &ClientId, height: Sequence) {
-        self.end_turn_of(|it| it == client, height);
-    }
-
-    /// As [`Self::end_turn`], for a group of clients.
-    pub(crate) fn end_turn_of(&self, is_in_group: impl Fn(&ClientId) -> bool, height: Sequence) {
+    /// Puts the reads of a group of clients that may run at this height behind those of all other clients.
+    pub(crate) fn end_turn(&self, is_in_group: impl Fn(&ClientId) -> bool, height: Sequence) {
         let ReadQueues { due, next, .. } = &mut *self.lock();
         let runnable = due.iter().take_while(|((from, _), _)| *from <= height);
         let own = runnable.filter(|(_, read)| is_in_group(&read.client)).map(|(place, _)| *place);
@@ -178,7 +173,7 @@ mod tests {
         for (client, token, height) in [(1, 10, 3), (1, 11, 4), (2, 20, 5), (1, 12, 6)] {
             reads.ready(reads.ask(read(client, token, 1)).unwrap(), Sequence(height));
         }
-        reads.end_turn(&read(1, 0, 1).client, Sequence(5));
+        reads.end_turn(|it| *it == read(1, 0, 1).client, Sequence(5));
         let order = std::iter::from_fn(|| reads.next_at(Sequence(5))).map(|it| it.question.token);
         assert_eq!(Vec::from_iter(order), [20, 10, 11], "and the last one is not due yet");
     }

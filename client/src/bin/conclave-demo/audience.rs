@@ -35,7 +35,7 @@ impl Story {
         let homes: Vec<&Path> = cluster.nodes.iter().map(|node| node.home.as_path()).collect();
         let joiners = [newcomer_address(cluster.clients[0].genesis())?];
         let proxies =
-            Proxies::with_joiners(&cluster.genesis, &homes, &joiners, |_, front| behind(front))?;
+            Proxies::before(&cluster.genesis, &homes, &joiners, |_, front| behind(front))?;
         self.behind_proxy = Some(behind);
         let demonstration = self.stage.show_on_page();
         self.start(&mut cluster).await?;

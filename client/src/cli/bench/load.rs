@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use super::history::History;
 use super::load_progress::LoadProgress;
 use super::recorder::{Recorder, TxnOutcome, Window};
-use super::schedule::{Schedule, pace_while};
+use super::schedule::{Schedule, pace};
 use super::workload::Workload;
 use crate::cli::output::Failure;
 use conclave_config::ExitCode;
@@ -105,7 +105,7 @@ impl Load {
         let shared = Arc::clone(&self.0);
         let pacer = tokio::task::spawn_blocking(move || {
             let goes_on = || !shared.stopped();
-            pace_while(schedule, shared.window.end, &due, goes_on, |start| shared.unsent(start));
+            pace(schedule, shared.window.end, &due, goes_on, |start| shared.unsent(start));
         });
         let starts = Arc::new(tokio::sync::Mutex::new(starts));
         let mut workers = JoinSet::new();

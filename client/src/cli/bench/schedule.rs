@@ -34,20 +34,10 @@ impl Schedule {
 /// The longest sleep of the pacer, after which it looks whether the load has stopped.
 const SLEEP_MAX: Duration = Duration::from_millis(100);
 
-/// As [`pace_while`], without an early end.
-pub fn pace(
-    schedule: Schedule,
-    end: Instant,
-    due: &mpsc::Sender<Instant>,
-    left: impl FnMut(Instant),
-) {
-    pace_while(schedule, end, due, || true, left);
-}
-
 /// Sends every start before `end` into `due` when its time has come, and then returns, or earlier if the load no longer
 /// `goes_on`. If the channel is full, it waits, and sends the next starts late. `left` gets the starts that no worker
 /// can take any more.
-pub fn pace_while(
+pub fn pace(
     schedule: Schedule,
     end: Instant,
     due: &mpsc::Sender<Instant>,
@@ -89,7 +79,7 @@ mod tests {
         let now = Instant::now();
         // The second operation would start after 1,000 seconds.
         let end = now + Duration::from_secs(3600);
-        pace_while(Schedule::new(now, 0.001), end, &due, || false, |_| ());
+        pace(Schedule::new(now, 0.001), end, &due, || false, |_| ());
         assert!(taken.try_recv().is_ok() && taken.try_recv().is_err());
     }
 
@@ -101,7 +91,7 @@ mod tests {
         let end = now + Duration::from_millis(20);
         let pacer = std::thread::spawn(move || {
             let mut left = 0;
-            pace(schedule, end, &due, |_| left += 1);
+            pace(schedule, end, &due, || true, |_| left += 1);
             left
         });
         // However slowly this thread takes them, the starts have the times of the schedule.

@@ -135,25 +135,14 @@ struct Bottleneck {
 }
 
 impl Proxies {
-    /// Puts a proxy in front of each replica of a cluster that does not run yet. From a replica's number and its
-    /// address in the genesis, `back` returns the address on which the replica itself is to listen.
+    /// Puts a proxy in front of each replica of a cluster that does not run yet, and at the addresses of the `joiners`,
+    /// which join later. From a replica's number and its address, `back` returns the address on which the replica itself
+    /// is to listen.
     ///
     /// # Errors
     /// If an address in the genesis is not an IP address, if an address is in use, or if a `node.toml` cannot be
     /// changed.
     pub fn before(
-        genesis: &Path,
-        homes: &[&Path],
-        back: impl Fn(usize, SocketAddr) -> SocketAddr,
-    ) -> Result<Self, Failure> {
-        Self::with_joiners(genesis, homes, &[], back)
-    }
-
-    /// As [`Self::before`], with further proxies at the addresses of replicas that join later.
-    ///
-    /// # Errors
-    /// As [`Self::before`].
-    pub fn with_joiners(
         genesis: &Path,
         homes: &[&Path],
         joiners: &[SocketAddr],

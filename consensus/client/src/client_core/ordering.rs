@@ -39,14 +39,8 @@ impl<C: Callers> ClientCore<C> {
         self.state = state.unwrap_or(self.state);
         let view_change_timeout_ms = self.settings.limits.view_change_timeout_ms;
         let config = ClientConfig { view_change_timeout_ms, ..self.config.clone() };
-        let (mut session, mut events) = ClientSession::inherit(
-            config,
-            self.epochs.clone(),
-            self.state,
-            handover,
-            nonce,
-            now_ms,
-        );
+        let (mut session, mut events) =
+            ClientSession::new(config, self.epochs.clone(), self.state, handover, nonce, now_ms);
         session.set_round_trip(self.round_trip_ms);
         // The replicas have the opening already, and need only the questions of a new connection.
         let is_submit =

@@ -9,7 +9,7 @@ use conclave_protocol::message::EpochEnd;
 use conclave_protocol::types::{Epoch, ReplicaId};
 
 impl ClientSession {
-    /// The members and limits that the session knows, from which a later one can [resume](Self::resume).
+    /// The members and limits that the session knows, from which a later one can [begin](Self::new).
     #[must_use]
     pub fn epochs(&self) -> &EpochFollower {
         &self.epochs

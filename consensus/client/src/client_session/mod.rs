@@ -51,7 +51,7 @@ use crate::epoch_follower::EpochFollower;
 use conclave_crypto::SigningError;
 use conclave_crypto::digest::Digest;
 use conclave_protocol::bundle::Salts;
-use conclave_protocol::epoch_chain::{ChainError, EpochChain, EpochLink, MemberKeys};
+use conclave_protocol::epoch_chain::{EpochLink, MemberKeys};
 use conclave_protocol::frames::client_wire::{ClientFrame, NodeFrame};
 use conclave_protocol::message::{Request, ResultEntry, SignedRequest};
 use conclave_protocol::outcome::Outcome;
@@ -171,35 +171,10 @@ pub struct ClientSession {
 }
 
 impl ClientSession {
-    /// Begins to open a session; `state` is what the last process kept, `nonce` is random.
-    ///
-    /// # Errors
-    /// When a member's key is unusable.
+    /// Begins to open a session, or continues the one that the last process handed on, if that is still open. `state` is
+    /// what the last process kept, and `nonce` is random.
+    #[must_use]
     pub fn new(
-        config: ClientConfig,
-        state: SessionState,
-        nonce: [u8; 16],
-        now_ms: u64,
-    ) -> Result<(Self, Vec<Event>), ChainError> {
-        let chain = EpochChain::of_members(config.cluster, &config.membership, config.faults)?;
-        Ok(Self::resume(config, EpochFollower::new(chain), state, nonce, now_ms))
-    }
-
-    /// As [`Self::new`], for a caller that knows later members than those of the genesis.
-    #[must_use]
-    pub fn resume(
-        config: ClientConfig,
-        epochs: EpochFollower,
-        state: SessionState,
-        nonce: [u8; 16],
-        now_ms: u64,
-    ) -> (Self, Vec<Event>) {
-        Self::inherit(config, epochs, state, None, nonce, now_ms)
-    }
-
-    /// As [`Self::resume`], but continues the session that the last process handed on, if that is still open.
-    #[must_use]
-    pub fn inherit(
         config: ClientConfig,
         epochs: EpochFollower,
         state: SessionState,

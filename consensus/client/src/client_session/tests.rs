@@ -13,6 +13,7 @@ use conclave_crypto::keys::SecretKey;
 use conclave_crypto::merkle::MerkleTree;
 use conclave_crypto::signature::Signed;
 use conclave_protocol::engine_status::EngineStatus;
+use conclave_protocol::epoch_chain::EpochChain;
 use conclave_protocol::frames::client_wire::NodeStatus;
 use conclave_protocol::frames::epoch_wire::Announcement;
 use conclave_protocol::membership::{Member, Membership, membership_change_digest};
@@ -120,8 +121,7 @@ impl Cluster {
 
     /// A session that is open and believes replica 0 to be primary.
     fn open(&mut self) -> ClientSession {
-        let (mut session, events) =
-            ClientSession::new(self.config(), SessionState::default(), [1; 16], 0).unwrap();
+        let (mut session, events) = begin(self.config(), SessionState::default(), [1; 16], 0);
         let block = self.block(&[(submitted(&events)[0].digest(), opened(1))]);
         let _ = session.on_frame(ReplicaId(1), self.frame(&block, 1), 1);
         let events = session.on_frame(ReplicaId(2), self.frame(&block, 2), 1);
@@ -221,6 +221,17 @@ fn misbehaved(events: &[Event]) -> Vec<Misbehaviour> {
             _ => None,
         })
         .collect()
+}
+
+/// A session of a client that knows only the members of the genesis, and has inherited nothing.
+fn begin(
+    config: ClientConfig,
+    state: SessionState,
+    nonce: [u8; 16],
+    now_ms: u64,
+) -> (ClientSession, Vec<Event>) {
+    let chain = EpochChain::of_members(config.cluster, &config.membership, config.faults).unwrap();
+    ClientSession::new(config, EpochFollower::new(chain), state, None, nonce, now_ms)
 }
 
 #[test]
@@ -419,8 +430,7 @@ fn a_request_acknowledges_the_answered_prefix_and_at_most_1024_may_follow_it() {
 fn with_crash_faults_only_requests_are_unsigned_and_one_answer_is_enough() {
     let mut cluster = Cluster::new();
     let config = ClientConfig { faults: Faults::Crash, ..cluster.config() };
-    let (mut session, events) =
-        ClientSession::new(config, SessionState::default(), [1; 16], 0).unwrap();
+    let (mut session, events) = begin(config, SessionState::default(), [1; 16], 0);
     let request = submitted(&events)[0].clone();
     assert_eq!(request.signature().as_bytes(), &[0; 64]);
     let (header, mut results) =
@@ -444,8 +454,7 @@ fn with_crash_faults_only_requests_are_unsigned_and_one_answer_is_enough() {
 fn without_receipts_answers_are_unsigned_but_f_plus_one_are_still_needed() {
     let mut cluster = Cluster::new();
     let config = ClientConfig { receipts: false, ..cluster.config() };
-    let (mut session, events) =
-        ClientSession::new(config, SessionState::default(), [1; 16], 0).unwrap();
+    let (mut session, events) = begin(config, SessionState::default(), [1; 16], 0);
     let request = submitted(&events)[0].clone();
     assert_ne!(request.signature().as_bytes(), &[0; 64], "requests are signed");
     let block = cluster.block(&[(request.digest(), opened(1))]);
@@ -470,7 +479,7 @@ fn without_receipts_answers_are_unsigned_but_f_plus_one_are_still_needed() {
 fn opening_a_session_recovers_from_a_wrong_count_and_a_closed_predecessor() {
     let mut cluster = Cluster::new();
     let state = SessionState { opened: 2, session: Some(SessionId(2)) };
-    let (mut session, events) = ClientSession::new(cluster.config(), state, [1; 16], 0).unwrap();
+    let (mut session, events) = begin(cluster.config(), state, [1; 16], 0);
     let mut request = submitted(&events)[0].clone();
     let mut answer = |session: &mut ClientSession, request: &SignedRequest, outcome| {
         let block = cluster.block(&[(request.digest(), outcome)]);

@@ -273,7 +273,7 @@ impl Decoder<'_, Progress> {
         }
         let DecodeContext { cluster, membership, .. } = &self.context;
         certificate
-            .verify_remembering(cluster, membership, &self.shared.keys, &self.shared.checked_votes)
+            .verify(cluster, membership, &self.shared.keys, &self.shared.checked_votes)
             .map_err(|error| rejected(error, "prepared certificate"))
     }
 

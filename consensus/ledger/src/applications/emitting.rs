@@ -35,7 +35,7 @@ pub(super) fn write(
         writes.push(Write { key, put: None });
     }
     let mut put = |key: Vec<u8>, value: Vec<u8>| {
-        let version = writer.put(&key, &value, None)?;
+        let version = writer.put(&key, &value, None, None)?;
         writes.push(Write { key, put: Some((version, value.into())) });
         Ok::<(), StorageError>(())
     };

@@ -160,7 +160,7 @@ impl Site<'_> {
         for (key, value) in report.run.writes {
             let key = self.key(&key);
             let put = match value {
-                Some(value) => Some((writer.put(&key, &value, None)?, value.into())),
+                Some(value) => Some((writer.put(&key, &value, None, None)?, value.into())),
                 None if writer.delete(&key)? => None,
                 None => continue,
             };

@@ -167,10 +167,8 @@ impl CallRun<'_, '_, '_> {
             PutLease::Keep => old_lease,
         };
         let version = match &old_value {
-            Some(kept) => self.writer.put(key, kept, lease)?,
-            None => {
-                self.writer.put_from(key, value.as_deref().unwrap_or_default(), offset, lease)?
-            }
+            Some(kept) => self.writer.put(key, kept, None, lease)?,
+            None => self.writer.put(key, value.as_deref().unwrap_or_default(), offset, lease)?,
         };
         self.implied.kept.extend(old_value);
         Ok(PutResult { version, previous: old_entry })

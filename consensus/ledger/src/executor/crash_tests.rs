@@ -70,7 +70,7 @@ fn make_stable(executor: &mut Ledger) -> Result<(), StorageError> {
     let tip = executor.tip()?;
     let known = tip.stable.map_or(Sequence(0), |stable| stable.checkpoint.height);
     match tip.checkpoint {
-        Some(own) if own.height > known => executor.stable(&certify(&own)),
+        Some(own) if own.height > known => executor.store_stable(&certify(&own), false),
         Some(_) | None => Ok(()),
     }
 }

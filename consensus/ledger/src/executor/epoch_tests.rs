@@ -69,12 +69,12 @@ fn a_stable_certificate_ends_the_epoch_whether_it_comes_before_or_after_the_bloc
     let block = || change(1, 0, 1000, rejoin(1, 0, 1));
     run_with_checkpoint(&mut executor, &reference, block());
     let certificate = certify(&executor.tip().unwrap().checkpoint.unwrap());
-    executor.stable(&certificate).unwrap();
+    executor.store_stable(&certificate, false).unwrap();
     let after = executor.tip().unwrap();
 
     let storage = Arc::new(MemoryStorage::new());
     let mut executor = open(&storage);
-    executor.stable(&certificate).unwrap();
+    executor.store_stable(&certificate, false).unwrap();
     assert_eq!(executor.tip().unwrap().stable, None, "the ledger has not reached it");
     run_with_checkpoint(&mut executor, &storage, block());
     let before = executor.tip().unwrap();
@@ -110,15 +110,15 @@ fn only_the_newest_checkpoint_certificate_and_those_that_end_epochs_are_kept() {
     let mut executor = open(&storage);
     let (_, first) = run_with_checkpoint(&mut executor, &storage, change(1, 0, 1, rejoin(1, 0, 1)));
     let first = certify(&checkpoint(0, &first.unwrap()));
-    executor.stable(&first).unwrap();
+    executor.store_stable(&first, false).unwrap();
     for height in 2..=8 {
         let block = Committed { epoch: Epoch(1), ..block(height, height, Vec::new()) };
         let (_, done) = run_with_checkpoint(&mut executor, &storage, block);
         if let Some(done) = done {
-            executor.stable(&certify(&checkpoint(1, &done))).unwrap();
+            executor.store_stable(&certify(&checkpoint(1, &done)), false).unwrap();
         }
     }
-    executor.stable(&first).unwrap();
+    executor.store_stable(&first, false).unwrap();
     let rows = storage.scan(Table::Checkpoints, b"", None, 9).unwrap();
     assert_eq!(rows.len(), 2, "height 8 and the end of epoch 0");
     assert_eq!(executor.tip().unwrap().stable.unwrap().checkpoint.height, Sequence(8));
@@ -197,7 +197,7 @@ fn a_diverged_ledger_sets_its_blocks_aside_and_executes_nothing_until_installed(
             Some(pending) if height == 4 => {
                 pending.run(&*storage).unwrap();
                 let own = executor.tip().unwrap().checkpoint.unwrap();
-                executor.stable(&certify(&own)).unwrap();
+                executor.store_stable(&certify(&own), false).unwrap();
             }
             pending => job = job.or(pending),
         }

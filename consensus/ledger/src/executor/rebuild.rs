@@ -185,7 +185,7 @@ impl<S: Storage, M: StateMachine> Replay<S, M> {
             if done.is_none_or(|done| (done.header, done.state_root) != signed) {
                 return Err(contradicts);
             }
-            self.executor.stable(certificate)?;
+            self.executor.store_stable(certificate, false)?;
         }
         Ok(executed)
     }

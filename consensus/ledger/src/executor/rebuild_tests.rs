@@ -70,7 +70,7 @@ fn a_dispute_survives_a_power_failure_and_ends_only_with_a_stable_checkpoint_at_
     executor.store_dispute(dispute.clone()).unwrap();
     storage.crash(0);
     let mut executor = open(&storage);
-    executor.stable(&lower).unwrap();
+    executor.store_stable(&lower, false).unwrap();
     assert_eq!(executor.dispute().as_ref(), Some(&dispute));
     storage.pose_as_under_bulk_load();
     executor.store_stable(&certify(&dispute.checkpoint), true).unwrap();
@@ -100,7 +100,7 @@ fn a_rebuilt_ledger_is_the_right_one_row_for_row_and_keeps_its_dispute_and_its_e
 #[test]
 fn a_rebuild_contradicts_no_stable_header_or_state() {
     let (wrong, mut executor) = ledger(true);
-    executor.stable(&certify(&dispute_of(&executor).checkpoint)).unwrap();
+    executor.store_stable(&certify(&dispute_of(&executor).checkpoint), false).unwrap();
     let refused = rebuild(&wrong, None).map(drop).unwrap_err();
     assert!(matches!(
         refused,
@@ -110,7 +110,7 @@ fn a_rebuild_contradicts_no_stable_header_or_state() {
     let (right, mut executor) = ledger(false);
     let mut checkpoint = dispute_of(&executor).checkpoint;
     checkpoint.state_root = checkpoint.header;
-    executor.stable(&certify(&checkpoint)).unwrap();
+    executor.store_stable(&certify(&checkpoint), false).unwrap();
     let refused = rebuild(&right, None).map(drop).unwrap_err();
     assert!(matches!(
         refused,

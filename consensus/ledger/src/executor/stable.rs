@@ -20,14 +20,11 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
     /// when this returns. Only the newest certificate is kept, and beside it the newest one that the ledger has
     /// reached. Ends of epochs are kept for ever. A dispute at or below the checkpoint ends.
     ///
+    /// If the checkpoint `is_durable` here, a certificate that changes nothing else is not worth a flush: the journal
+    /// knows the stable height by itself.
+    ///
     /// # Errors
     /// When the storage fails.
-    pub fn stable(&mut self, certificate: &CheckpointCertificate) -> Result<(), StorageError> {
-        self.store_stable(certificate, false)
-    }
-
-    /// As [`Self::stable`]. If the checkpoint `is_durable` here, a certificate that changes nothing else is not worth a
-    /// flush: the journal knows the stable height by itself.
     pub fn store_stable(
         &mut self,
         certificate: &CheckpointCertificate,

@@ -75,7 +75,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             if exists || is_guarded {
                 left_out.push(index);
             } else {
-                writer.put(key, value, None)?;
+                writer.put(key, value, None, None)?;
             }
         }
         writer.finish();

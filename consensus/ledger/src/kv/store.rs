@@ -289,7 +289,7 @@ fn step(
     match operation {
         Operation::Put { key, value } => {
             let offset = value.as_ptr().addr() - operations.as_ptr().addr();
-            let version = writer.put_from(key, value, Some(offset), None)?;
+            let version = writer.put(key, value, Some(offset), None)?;
             budget.examine(writer.replaced_bytes())?;
             Ok(OperationResult::Put { version })
         }

@@ -58,21 +58,12 @@ impl<'a> Writer<'a> {
         })
     }
 
-    /// Sets a key and returns its new version. The changelog keeps a copy of the value.
+    /// Sets a key and returns its new version. If the value lies at `offset` in the request's operations, the changelog
+    /// only refers to it. Otherwise it keeps a copy.
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn put(
-        &mut self,
-        key: &[u8],
-        value: &[u8],
-        lease: Option<LeaseId>,
-    ) -> Result<u64, StorageError> {
-        self.put_from(key, value, None, lease)
-    }
-
-    /// As [`Self::put`]. If the value lies at `offset` in the request's operations, the changelog only refers to it.
-    pub(crate) fn put_from(
+    pub(crate) fn put(
         &mut self,
         key: &[u8],
         value: &[u8],

@@ -62,7 +62,7 @@ impl Replica {
             if let (_, Some(done)) = run_with_checkpoint(&mut self.executor, &self.storage, block) {
                 let mut certificate = certify(&checkpoint(epoch.0, &done));
                 certificate.signatures.retain(|_| is_signed);
-                self.executor.stable(&certificate).unwrap();
+                self.executor.store_stable(&certificate, false).unwrap();
             }
         }
     }

@@ -106,27 +106,25 @@ pub struct StateFetch {
 }
 
 impl StateFetch {
-    /// Fetches states that these members certify.
+    /// Fetches states that these members certify. With a `storage` it fetches rows in key order, which is faster for a
+    /// large state. That is not a snapshot but the storage itself, to which the caller has to write each
+    /// [`FetchAction::Stage`] before its next call.
     #[must_use]
-    pub fn new(members: Arc<MemberKeys>, cluster: Digest) -> Self {
+    pub fn new(
+        members: Arc<MemberKeys>,
+        cluster: Digest,
+        storage: Option<Arc<dyn Snapshot>>,
+    ) -> Self {
         Self {
             chain: EpochChain::of_keys(cluster, members),
             peers: Vec::new(),
-            storage: None,
+            storage,
             step: FetchPhase::Idle,
             tip: None,
             number: FetchNumber::default(),
             ended: FetchNumber::default(),
             timeouts: BTreeMap::new(),
         }
-    }
-
-    /// Lets it fetch rows in key order, which is faster for a large state. `storage` is not a snapshot but the storage
-    /// itself, to which the caller has to write each [`FetchAction::Stage`] before its next call.
-    #[must_use]
-    pub fn with_storage(mut self, storage: Arc<dyn Snapshot>) -> Self {
-        self.storage = Some(storage);
-        self
     }
 
     /// Judges the next targets by these proven epochs.

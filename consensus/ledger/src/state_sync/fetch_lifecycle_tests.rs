@@ -37,7 +37,7 @@ fn members(faults: Faults) -> MemberKeys {
 }
 
 fn fetch_among(faults: Faults) -> StateFetch {
-    let mut fetch = StateFetch::new(Arc::new(members(faults)), Digest::ZERO);
+    let mut fetch = StateFetch::new(Arc::new(members(faults)), Digest::ZERO, None);
     PEERS.into_iter().for_each(|peer| fetch.add_peer(peer));
     fetch
 }

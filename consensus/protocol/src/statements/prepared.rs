@@ -42,21 +42,11 @@ pub struct PreparedCertificate {
 }
 
 impl PreparedCertificate {
-    /// Checks the signers against the members, then every signature.
+    /// Checks the signers against the members, then every signature that is not `checked` already.
     ///
     /// # Errors
     /// [`CertificateError`].
     pub fn verify(
-        &self,
-        cluster: &Digest,
-        membership: &Membership,
-        keys: &Keys,
-    ) -> Result<(), CertificateError> {
-        self.verify_remembering(cluster, membership, keys, &CheckedVotes::default())
-    }
-
-    /// As [`Self::verify`], but checks no vote a second time.
-    pub fn verify_remembering(
         &self,
         cluster: &Digest,
         membership: &Membership,
@@ -96,7 +86,7 @@ pub fn verify_prepared_certificate(
     if certificate.statement.sequence != sequence || certificate.statement.digest != *batch {
         return Err(CertificateError::Subject);
     }
-    certificate.verify(cluster, membership, &keys_of(membership)?)
+    certificate.verify(cluster, membership, &keys_of(membership)?, &CheckedVotes::default())
 }
 
 /// The primary of a view: `(first + view) mod n` (OSDI'99 §4.1).

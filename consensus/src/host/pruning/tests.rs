@@ -77,7 +77,7 @@ impl Replica {
         let Some((job, done)) = executed.checkpoint.zip(done) else { return };
         let certificate = fixture::certify(&fixture::checkpoint(epoch.0, &done));
         self.ledger.keep_state(sequence, job.state(&*self.storage).unwrap().unwrap());
-        self.ledger.stable(&certificate).unwrap();
+        self.ledger.store_stable(&certificate, false).unwrap();
         self.newest = self.ledger.state_to_serve(certificate).unwrap();
     }
 

@@ -26,7 +26,7 @@ const WRITES: usize = 9;
 pub(super) async fn measure(mut testnet: Testnet, side: usize) -> Result<Decision, Failure> {
     let cluster = &testnet.cluster;
     let homes: Vec<&Path> = cluster.nodes.iter().map(|node| node.home.as_path()).collect();
-    let proxies = Proxies::before(&cluster.genesis, &homes, |_, front| behind(front))?;
+    let proxies = Proxies::before(&cluster.genesis, &homes, &[], |_, front| behind(front))?;
     testnet.run().await?;
     let client = testnet.connect(false)?;
     let counters = async || {

@@ -123,8 +123,7 @@ fn clients_get_the_end_of_an_epoch_without_its_batch() {
 fn heir_of_a_session_opened_twice() -> (Cluster, ClientSession, (BlockHeader, Vec<ResultEntry>)) {
     let mut cluster = Cluster::new();
     let config = cluster.config();
-    let (mut first, events) =
-        ClientSession::new(config.clone(), SessionState::default(), [1; 16], 0).unwrap();
+    let (mut first, events) = begin(config.clone(), SessionState::default(), [1; 16], 0);
     let opening = submitted(&events)[0].digest();
     let recorded = cluster.block(&[(opening, opened(1))]);
     let end = grow_to_seven(&mut cluster);
@@ -137,7 +136,7 @@ fn heir_of_a_session_opened_twice() -> (Cluster, ClientSession, (BlockHeader, Ve
         let _ = first.on_frame(ReplicaId(id), cluster.frame(&again, id), 6);
     }
     let (epochs, handover) = (first.epochs().clone(), first.handover());
-    let (heir, events) = ClientSession::inherit(config, epochs, first.state, handover, [2; 16], 0);
+    let (heir, events) = ClientSession::new(config, epochs, first.state, handover, [2; 16], 0);
     assert_eq!(submitted(&events)[0].digest(), opening);
     (cluster, heir, recorded)
 }
@@ -216,8 +215,7 @@ fn a_session_waits_for_the_signatures_of_a_receipt_while_they_may_come_but_not_f
 #[test]
 fn present_voters_prove_the_opening_of_a_session_at_once() {
     let mut cluster = Cluster::new();
-    let (mut session, events) =
-        ClientSession::new(cluster.config(), SessionState::default(), [1; 16], 0).unwrap();
+    let (mut session, events) = begin(cluster.config(), SessionState::default(), [1; 16], 0);
     let block = cluster.block(&[(submitted(&events)[0].digest(), opened(1))]);
     rotate(&mut cluster, &mut session, &[2, 3]);
     assert!(!completes(&mut session, &cluster, &block, &[2, 3]));

@@ -20,8 +20,7 @@ fn count(request: &SignedRequest) -> u64 {
 fn wait_after(outcome: &Outcome, of: &Of, replicas: &[u16]) -> (ClientSession, Vec<SignedRequest>) {
     let mut cluster = Cluster::new();
     let state = SessionState { opened: 2, session: None };
-    let (mut session, mut events) =
-        ClientSession::new(cluster.config(), state, [1; 16], 0).unwrap();
+    let (mut session, mut events) = begin(cluster.config(), state, [1; 16], 0);
     let request = match of {
         Of::Own => submitted(&events)[0].digest(),
         Of::Replay => Digest::ZERO,

@@ -2,7 +2,7 @@
 
 use super::super::primary_guess::PrimaryGuess;
 use super::super::{ClientSession, Event, SessionState};
-use super::{Cluster, TIMEOUT_MS, node_status, status};
+use super::{Cluster, TIMEOUT_MS, begin, node_status, status};
 use conclave_protocol::frames::client_wire::ClientFrame;
 use conclave_protocol::quorum::Faults;
 use conclave_protocol::types::{Epoch, ReplicaId};
@@ -68,8 +68,7 @@ fn a_session_asks_for_the_primary_rarely_while_no_request_completes() {
     let _ = open.submit(b"put".to_vec(), 0).unwrap();
     assert_eq!(times_of_questions(open), [0; 0]);
 
-    let (opening, _) =
-        ClientSession::new(cluster.config(), SessionState::default(), [1; 16], 0).unwrap();
+    let (opening, _) = begin(cluster.config(), SessionState::default(), [1; 16], 0);
     assert_eq!(times_of_questions(opening), [500, 1_500, 3_500, 7_500, 15_500, 31_500, 47_500]);
 }
 
