@@ -266,7 +266,8 @@ fn a_home_keeps_both_keys_until_its_rotation_ends() {
     members[3].key = next.public();
     changed_to(&net, members.clone()).store(home, &net.genesis).unwrap();
     assert_eq!(key(), next.public());
-    let thief = Join::sign_for_owner(&SecretKey::generate(), &members[3].organization);
+    let thief = Join::try_sign_for_owner(&SecretKey::generate(), &members[3].organization)
+        .expect("the key is not external");
     assert!(OwnerFile::name(home, &members[3], thief).unwrap().number > 1);
     assert!(replica_keys::finish_rotation(home, &members[3]).unwrap());
     let number = OwnerFile::of_home(home).unwrap().unwrap().number;
@@ -279,8 +280,10 @@ fn a_home_keeps_both_keys_until_its_rotation_ends() {
 #[test]
 fn the_join_file_of_an_owner_is_refused_for_any_other_use_and_cannot_be_edited_into_one() {
     let directory = tempfile::tempdir().unwrap();
-    let (path, join) =
-        (directory.path().join("join"), Join::sign_for_owner(&SecretKey::generate(), "eve"));
+    let (path, join) = (
+        directory.path().join("join"),
+        Join::try_sign_for_owner(&SecretKey::generate(), "eve").expect("the key is not external"),
+    );
     join_file::save(&path, &join).unwrap();
     assert_eq!(join_file::load_owner(&path).unwrap(), join);
     assert_refused(&join_file::load(&path).unwrap_err(), "can only become an owner");

@@ -1,13 +1,13 @@
 //! Tests of who may send a request, and of how many replicas can stop a quorum.
 
 use crate::common::fixture::{client_key, genesis, limits, request};
-use conclave_protocol::authorize::{is_own_request, is_registered, registered_keys};
+use conclave_protocol::authorize::{is_own_request, is_registered};
 use conclave_protocol::quorum::Faults;
 
 #[test]
 fn a_registered_client_may_send_only_its_own_requests() {
     let genesis = genesis(4, limits());
-    let registered = registered_keys(&genesis);
+    let registered = genesis.clients.iter().map(|client| client.key).collect();
     assert_eq!(
         [1, 99_999].map(|id| is_registered(&registered, &client_key(id).public())),
         [true, false]

@@ -60,7 +60,9 @@ fn release(store: &mut Store, claim: &Claim) {
 }
 
 fn signed(created: &Receipt, held: &Receipt, client: u8) -> String {
-    TokenFile::sign(created.clone(), held.clone(), &key(client)).to_json()
+    TokenFile::try_sign(created.clone(), held.clone(), &key(client))
+        .expect("the key is not external")
+        .to_json()
 }
 
 fn verify(fence: &Fence, text: &str) -> Result<Revision, TokenError> {
@@ -140,7 +142,8 @@ fn without_a_stamp_no_call_passes_for_the_creation() {
 fn a_signature_does_not_carry_over_to_another_receipt() {
     let mut store = version_3();
     let (claim, token, created) = enqueue(&mut store, WRITER, 1);
-    let mut file = TokenFile::sign(created.clone(), created, &key(WRITER));
+    let mut file = TokenFile::try_sign(created.clone(), created, &key(WRITER))
+        .expect("the key is not external");
     file.held = run(&mut store, ADMIN, &claim.inspect(token));
     assert_eq!(verify(&fence(), &file.to_json()), Err(TokenError::Signature));
 }

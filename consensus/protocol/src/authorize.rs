@@ -26,7 +26,7 @@
 //!
 //! All rules assume that the client is authenticated, by the key of its connection or the signature of its request.
 
-use super::membership::{ClientEntry, Genesis, Role};
+use super::membership::{ClientEntry, Role};
 use super::message::SignedRequest;
 use super::outcome::Refusal;
 use super::tagged;
@@ -60,13 +60,7 @@ pub enum Management {
     Prefix,
 }
 
-/// The keys of the clients that a genesis registers.
-#[must_use]
-pub fn registered_keys(genesis: &Genesis) -> BTreeSet<ClientId> {
-    genesis.clients.iter().map(|client| client.key).collect()
-}
-
-/// Whether a client is among the [`registered_keys`], and so is authorized to connect and to have requests queued.
+/// Whether a client is among the `registered`, and so is authorized to connect and to have requests queued.
 #[must_use]
 pub fn is_registered(registered: &BTreeSet<ClientId>, client: &ClientId) -> bool {
     registered.contains(client)

@@ -72,12 +72,6 @@ impl Join {
     }
 
     /// Signs a statement by which this key can only become an owner, from cluster version 3 on.
-    #[must_use]
-    pub fn sign_for_owner(key: &SecretKey, organization: &str) -> Signed<Self> {
-        Self::try_sign_for_owner(key, organization).expect("the key is not external")
-    }
-
-    /// As [`Self::sign_for_owner`], for a key that may be external.
     ///
     /// # Errors
     /// When an external key does not sign.
@@ -89,7 +83,7 @@ impl Join {
         Ok(Signed { signature: key.try_sign(&value.owner_bytes())?, value })
     }
 
-    /// Whether the key is usable and has signed the statement [for an owner](Self::sign_for_owner).
+    /// Whether the key is usable and has signed the statement [for an owner](Self::try_sign_for_owner).
     #[must_use]
     pub fn is_for_owner(signed: &Signed<Self>) -> bool {
         VerifyingKey::try_from(&signed.value.key)

@@ -157,19 +157,11 @@ impl SignedRequest {
 
     /// Signs requests of ours as one [`bundle`].
     ///
+    /// # Errors
+    /// When an external key does not sign.
+    ///
     /// # Panics
     /// If there are more than [`BUNDLE_MAX`], or one is malformed.
-    #[must_use]
-    pub fn bundle(
-        requests: &[Request],
-        salts: &mut Salts,
-        key: &SecretKey,
-        cluster: &Digest,
-    ) -> Vec<Self> {
-        Self::try_bundle(requests, salts, key, cluster).expect("the key is not external")
-    }
-
-    /// As [`Self::bundle`], for a key that may be external.
     pub fn try_bundle(
         requests: &[Request],
         salts: &mut Salts,
@@ -444,7 +436,8 @@ mod tests {
             let body = RequestBody::Submit { session, number, acknowledged, operations };
             Request { client: key.public(), body }
         });
-        SignedRequest::bundle(&requests, &mut Salts::new(&key, &[nonce]), &key, &Digest::ZERO)
+        SignedRequest::try_bundle(&requests, &mut Salts::new(&key, &[nonce]), &key, &Digest::ZERO)
+            .expect("the key is not external")
     }
 
     #[test]

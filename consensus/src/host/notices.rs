@@ -116,7 +116,10 @@ mod tests {
     #[test]
     fn the_join_of_an_owner_is_sent_only_to_a_cluster_that_accepts_it() {
         let mut notices = Notices::new(ReplicaId(0), Arc::new(key(0)), Digest::ZERO, Faults::Crash);
-        notices.set_owner(1, Join::sign_for_owner(&key(9), "organization-0"));
+        notices.set_owner(
+            1,
+            Join::try_sign_for_owner(&key(9), "organization-0").expect("the key is not external"),
+        );
         let mut roster = Roster::of_genesis(&genesis());
         Arc::make_mut(&mut roster.senders).insert(key(0).public());
         let is_sent = [ClusterVersion::GOVERNED, ClusterVersion::THIRD].map(|version| {

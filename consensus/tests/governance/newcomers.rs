@@ -13,7 +13,8 @@ const NEW_OWNER: u8 = 90;
 const WRITER: u8 = 91;
 
 fn keys(index: u8) -> FirstKeys {
-    let owner = Join::sign_for_owner(&key(NEW_OWNER), &organization(index));
+    let owner = Join::try_sign_for_owner(&key(NEW_OWNER), &organization(index))
+        .expect("the key is not external");
     FirstKeys { owner, client: join(WRITER, index), prefix: "new/".to_owned() }
 }
 

@@ -48,7 +48,8 @@ fn a_key_in_an_open_proposal_cannot_be_registered_from_version_3_on() {
 
 #[test]
 fn the_join_of_an_owner_is_of_no_use_to_a_thief_who_sees_it_before_the_proposal() {
-    let heir = Join::sign_for_owner(&key(HEIR), &organization(3));
+    let heir =
+        Join::try_sign_for_owner(&key(HEIR), &organization(3)).expect("the key is not external");
     let mut cluster = Consortium::new();
     assert_eq!(cluster.denial(OWNER, &proposal(succession(heir.clone()))), Denial::JoinSignature);
     cluster.upgrade();

@@ -125,12 +125,6 @@ fn note_lie() {
 
 static TREASON: OnceLock<Treason> = OnceLock::new();
 
-/// As [`start_around`], for a PBFT replica that attacks its peers.
-#[must_use]
-pub fn start(attack: Attack, signal: Option<PathBuf>) -> EngineStart<Traitor> {
-    start_around(Treason::Attack { attack, signal })
-}
-
 /// Returns the start of a node that commits this treason around the engine `E`.
 #[must_use]
 pub fn start_around<E: Honest>(treason: Treason) -> EngineStart<Traitor<E>> {

@@ -54,9 +54,6 @@ impl Traffic {
             dropped_too_long: self.too_long.get(),
             misbehaved: self.misbehaved.get(),
             connections: self.connections.get(),
-            packets_sent: 0,
-            packets_received: 0,
-            packets_lost: 0,
             round_trip_us: 0,
             clock_ahead_ms: None,
             silent_ms: self.silent_ms(),
@@ -92,12 +89,6 @@ pub struct PeerCounters {
     pub misbehaved: u64,
     /// Connections that got as far as the hello.
     pub connections: u64,
-    /// UDP datagrams sent on the present connection.
-    pub packets_sent: u64,
-    /// UDP datagrams received on the present connection.
-    pub packets_received: u64,
-    /// Packets of the present connection that were taken for lost.
-    pub packets_lost: u64,
     /// Round trip of the present connection, microseconds.
     pub round_trip_us: u64,
     /// By how much its clock is ahead of this replica's, milliseconds, where it says what time it is.

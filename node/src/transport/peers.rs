@@ -336,11 +336,6 @@ impl PeerMeshHandle {
         queued
     }
 
-    /// Queues one frame for all peers; they share its memory. Returns how many of them it was queued for.
-    pub fn broadcast(&self, class: Class, frame: &Bytes) -> usize {
-        self.queue(To::Others, None, class, frame, &[])
-    }
-
     /// The peers with a connection now, in the order of their ids.
     pub fn peers_up(&self) -> Vec<ReplicaId> {
         let members = self.0.members.read();
@@ -592,9 +587,6 @@ impl Member {
         };
         let stats = live.connection.stats();
         PeerCounters {
-            packets_sent: stats.udp_tx.datagrams,
-            packets_received: stats.udp_rx.datagrams,
-            packets_lost: stats.path.lost_packets,
             round_trip_us: u64::try_from(stats.path.rtt.as_micros()).unwrap_or(u64::MAX),
             clock_ahead_ms: self.clock.get(),
             ..counters

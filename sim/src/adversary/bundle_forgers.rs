@@ -45,7 +45,8 @@ fn bundle(
     cluster: &Digest,
     nonce: u64,
 ) -> Vec<SignedRequest> {
-    SignedRequest::bundle(requests, &mut Salts::new(key, &nonce.to_le_bytes()), key, cluster)
+    SignedRequest::try_bundle(requests, &mut Salts::new(key, &nonce.to_le_bytes()), key, cluster)
+        .expect("the key is not external")
 }
 
 /// Returns a bundled request, which must have operations, with one of its parts changed.

@@ -72,7 +72,10 @@ impl Operators {
                 let owner = Join::sign(&heir, &organization, None);
                 let motion = Motion::SetOwner { replica: ReplicaId(id), owner: owner.clone() };
                 vec![
-                    register(Join::sign_for_owner(&heir, &organization)),
+                    register(
+                        Join::try_sign_for_owner(&heir, &organization)
+                            .expect("the key is not external"),
+                    ),
                     ErrandStep::Propose(Box::new(motion), Vec::new()),
                     register(owner),
                     ErrandStep::Withdraw,

@@ -217,7 +217,7 @@ impl<'a> Draw<'a> {
                 &keys::client(0),
                 &Digest::ZERO,
             ),
-            3 | 4 => Join::sign_for_owner(&key, organization),
+            3 | 4 => Join::try_sign_for_owner(&key, organization).expect("the key is not external"),
             _ => Join::sign(&key, organization, seat),
         }
     }

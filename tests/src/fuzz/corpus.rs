@@ -108,7 +108,8 @@ impl Maker {
     pub(super) fn bundled(&self) -> Vec<SignedRequest> {
         let requests: Vec<_> = (1..=5).map(|number| self.request(number).request()).collect();
         let key = key(CLIENT);
-        SignedRequest::bundle(&requests, &mut Salts::new(&key, &[]), &key, &self.cluster)
+        SignedRequest::try_bundle(&requests, &mut Salts::new(&key, &[]), &key, &self.cluster)
+            .expect("the key is not external")
     }
 
     fn open(&self) -> SignedRequest {

@@ -47,5 +47,7 @@ fn seeds(maker: &Maker) -> [TokenFile; 2] {
     let put = OpResult::Put(PutResult { version: 1, previous: None });
     let created = receipt(CREATE_HEIGHT, claim.enqueue(b""), vec![range(Vec::new()), put]);
     let inspected = receipt(9, claim.inspect(TOKEN), vec![range(Vec::new())]);
-    [created.clone(), inspected].map(|held| TokenFile::sign(created.clone(), held, &key(CLIENT)))
+    [created.clone(), inspected].map(|held| {
+        TokenFile::try_sign(created.clone(), held, &key(CLIENT)).expect("the key is not external")
+    })
 }

@@ -61,12 +61,6 @@ struct Statement([[Digest; 2]; 2]);
 
 impl TokenFile {
     /// Signs two receipts. `key` has to be that of the client of `created`.
-    #[must_use]
-    pub fn sign(created: Receipt, held: Receipt, key: &SecretKey) -> Self {
-        Self::try_sign(created, held, key).expect("the key is not external")
-    }
-
-    /// As [`Self::sign`], for a key that may be external.
     ///
     /// # Errors
     /// When an external key does not sign.

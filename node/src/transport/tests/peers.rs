@@ -194,9 +194,9 @@ fn four_replicas_deliver_every_class_to_each_other_in_order() {
     for node in &nodes {
         for number in 0..1000_u32 {
             let frame = Bytes::copy_from_slice(&number.to_le_bytes());
-            assert_eq!(node.mesh.broadcast(Class::Vote, &frame), 3);
+            assert_eq!(node.mesh.queue(To::Others, None, Class::Vote, &frame, &[]), 3);
         }
-        assert_eq!(node.mesh.broadcast(Class::Body, &long), 3);
+        assert_eq!(node.mesh.queue(To::Others, None, Class::Body, &long, &[]), 3);
         let bulk = nodes.iter().filter(|other| other.id != node.id).map(|other| {
             (ReplicaId(other.id), Class::Bulk, Bytes::copy_from_slice(&[node.id as u8]))
         });
@@ -287,7 +287,7 @@ fn a_frame_to_an_absent_peer_or_over_the_cap_is_dropped_and_counted() {
     assert!(!mesh.send(ReplicaId(9), Class::Vote, Bytes::from_static(b"vote")));
     let over = PeerLimits::default().vote.frame_max + 1;
     assert!(!mesh.send(ReplicaId(1), Class::Vote, Bytes::from(vec![0; over])));
-    assert_eq!(mesh.broadcast(Class::Vote, &Bytes::from_static(b"vote")), 1);
+    assert_eq!(mesh.queue(To::Others, None, Class::Vote, &Bytes::from_static(b"vote"), &[]), 1);
     let counters = mesh.peer_counters();
     assert_eq!(counters[&ReplicaId(7)].dropped_down, 2);
     assert_eq!(counters[&ReplicaId(1)].dropped_too_long, 1);

@@ -34,7 +34,9 @@ pub(super) fn present_after(pin: &Receipt, fabric: &Fabric) -> Result<(), Broken
     pinned.pin(pin.to_json().as_bytes()).map_err(refused)?;
     for (created, held) in &fabric.claims {
         let (key, height) = (keys::client(created.client), held.header.height);
-        let text = TokenFile::sign(created.receipt.clone(), held.clone(), &key).to_json();
+        let text = TokenFile::try_sign(created.receipt.clone(), held.clone(), &key)
+            .expect("the key is not external")
+            .to_json();
         let [was_admitted, is_admitted] =
             [&unpinned, &pinned].map(|fence| fence.verify(text.as_bytes()).is_ok());
         if is_admitted != (was_admitted && height > changed) {
@@ -71,8 +73,12 @@ impl ClaimCall {
         fabric: &Fabric,
     ) -> Result<(), Broken> {
         let fence = Fence::new(Genesis::clone(&fabric.genesis), LOCK.0, Revision(0));
-        let file =
-            TokenFile::sign(created.receipt.clone(), self.receipt.clone(), &keys::client(client));
+        let file = TokenFile::try_sign(
+            created.receipt.clone(),
+            self.receipt.clone(),
+            &keys::client(client),
+        )
+        .expect("the key is not external");
         match fence.verify(file.to_json().as_bytes()) {
             Ok(_) => {
                 Err((TOKENS, "a fence admits a bystander, or reads that are no claim's".to_owned()))
@@ -97,7 +103,9 @@ impl ClaimCall {
         let is_before_version_3 = fabric.chronicle.version_3_height.is_none_or(|it| height <= it);
         let signed_by = |client| {
             let (created, held) = (created.receipt.clone(), self.receipt.clone());
-            TokenFile::sign(created, held, &keys::client(client)).to_json()
+            TokenFile::try_sign(created, held, &keys::client(client))
+                .expect("the key is not external")
+                .to_json()
         };
         for (what, text, may_prove) in [
             (
