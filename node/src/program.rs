@@ -270,14 +270,11 @@ fn warn_of_settings(config: &NodeConfig) {
 }
 
 fn recover_pbft(from: Recovery) -> Recovered<Pbft> {
-    let Recovery { id, key, genesis, seed, records, tip, now } = from;
-    Pbft::recover(EngineConfig { id, key, genesis, seed }, records, tip, now).map_err(unrecoverable)
+    Pbft::recover(from.config, from.records, from.tip, from.now).map_err(unrecoverable)
 }
 
 fn recover_tendermint(from: Recovery) -> Recovered<Tendermint> {
-    let Recovery { id, key, genesis, seed, records, tip, now } = from;
-    let config = EngineConfig { id, key, genesis, seed };
-    Tendermint::recover(config, records, tip, now).map_err(unrecoverable)
+    Tendermint::recover(from.config, from.records, from.tip, from.now).map_err(unrecoverable)
 }
 
 fn unrecoverable(error: RecoverError) -> Unrecoverable {
@@ -291,7 +288,7 @@ fn unrecoverable(error: RecoverError) -> Unrecoverable {
 
 /// Raft, or the relative of it that the genesis names.
 fn recover_raft(from: Recovery) -> Recovered<Family> {
-    let Recovery { id, genesis, seed, records, tip, now, .. } = from;
+    let Recovery { config: EngineConfig { id, genesis, seed, .. }, records, tip, now } = from;
     Family::recover(RaftConfig { id, genesis, seed }, records, &tip, now).map_err(|error| {
         let reason = error.to_string();
         if error.is_of_the_journal() {

@@ -8,7 +8,7 @@ use conclave_crypto::quic::framing::{FRAME_HEADER, Hello, PROTOCOL_VERSION, Role
 use conclave_crypto::quic::tls;
 use conclave_crypto::quic::transport_limits::TransportLimits;
 use conclave_crypto::versions::WireProtocol;
-use conclave_engines::byzantine::{EngineConfig, rejoin_marker};
+use conclave_engines::byzantine::rejoin_marker;
 use conclave_engines::pbft::Pbft;
 use conclave_node::server::{self, EngineStart, LostJournal, Shutdown};
 use conclave_protocol::frames::read_wire::{self, Consistency, Question, ReadAnswer};
@@ -114,9 +114,7 @@ fn a_client_gets_all_answers_although_its_line_is_slower_than_the_replica() {
         lost_journal: LostJournal::Rejoin(rejoin_marker),
         hands_over: false,
         recover: |from| {
-            let config =
-                EngineConfig { id: from.id, key: from.key, genesis: from.genesis, seed: from.seed };
-            Pbft::recover(config, from.records, from.tip, from.now)
+            Pbft::recover(from.config, from.records, from.tip, from.now)
                 .map_err(|error| error.to_string().into())
         },
     };

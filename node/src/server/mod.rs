@@ -33,6 +33,7 @@ use conclave_config::program::memory;
 use conclave_config::{Addresses, ConfigError};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::{PublicKey, SecretKey};
+use conclave_engines::byzantine::EngineConfig;
 use conclave_engines::engine::{Effect, Engine, JournalKey, Record};
 use conclave_protocol::decision::LedgerTip;
 use conclave_protocol::membership::{Genesis, Member};
@@ -73,14 +74,8 @@ impl Shutdown {
 
 /// The state from which an engine recovers.
 pub struct Recovery {
-    /// This replica's id.
-    pub id: ReplicaId,
-    /// Its private key.
-    pub key: Arc<SecretKey>,
-    /// The genesis that all members share.
-    pub genesis: Arc<Genesis>,
-    /// Seed of the engine's random numbers.
-    pub seed: u64,
+    /// Who this replica is, and in which cluster.
+    pub config: EngineConfig,
     /// The journal's records.
     pub records: Vec<(JournalKey, Vec<u8>)>,
     /// The ledger's last block and checkpoints.
@@ -293,11 +288,9 @@ impl Node {
         journal.use_stamps()?;
         known.follow_ledger(&executor.reader(), &executor.roster())?;
         let keys = records.iter().map(|(key, _)| *key).collect();
+        let (key, genesis) = (self.key.clone(), self.genesis.clone());
         let recovery = Recovery {
-            id: self.id,
-            key: self.key.clone(),
-            genesis: self.genesis.clone(),
-            seed: rand::random(),
+            config: EngineConfig { id: self.id, key, genesis, seed: rand::random() },
             records,
             tip: startup::checked_tip(&ledger, &executor)?,
             now: wall(),

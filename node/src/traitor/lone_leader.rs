@@ -5,6 +5,7 @@
 
 use crate::server::{EngineStart, LostJournal, Recovered, Recovery};
 use conclave_crypto::versions::Capability;
+use conclave_engines::byzantine::EngineConfig;
 use conclave_engines::engine::{
     DecodeContext, Effect, Engine, HeaderLookup, Input, Record, Reject, SlotStep, ViewStep,
 };
@@ -45,7 +46,7 @@ pub fn start() -> EngineStart<LoneLeader> {
 }
 
 fn recover(from: Recovery) -> Recovered<LoneLeader> {
-    let Recovery { id, genesis, seed, mut records, tip, now, .. } = from;
+    let Recovery { config: EngineConfig { id, genesis, seed, .. }, mut records, tip, now } = from;
     let mut alone = (*genesis).clone();
     alone.membership.members.retain(|member| member.id == id);
     for (_, bytes) in records.iter_mut().filter(|(key, _)| *key == BASE_EPOCH) {

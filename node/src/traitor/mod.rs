@@ -143,7 +143,8 @@ pub fn start_around<E: Honest>(treason: Treason) -> EngineStart<Traitor<E>> {
 
 fn recover<E: Honest>(from: Recovery) -> Recovered<Traitor<E>> {
     let treason = TREASON.get().ok_or("no treason was chosen")?;
-    let context = AttackContext::new(from.id, from.key.clone(), &from.genesis, from.seed);
+    let config = &from.config;
+    let context = AttackContext::new(config.id, config.key.clone(), &config.genesis, config.seed);
     let alone = matches!(treason, Treason::Alone).then(|| LonePrimary::new(from.tip.height));
     let (honest, effects) = E::start(from)?;
     let (attack, held, ledger) = (treason.active(), VecDeque::new(), StaleLedger::new());

@@ -4,7 +4,6 @@ use super::{AttackContext, Honest};
 use crate::server::{Recovered, Recovery};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
-use conclave_engines::byzantine::EngineConfig;
 use conclave_engines::pbft::Pbft;
 use conclave_engines::pbft::message::{Message, PrePrepare};
 use conclave_protocol::engine_status::EngineStatus;
@@ -17,8 +16,7 @@ use std::sync::Arc;
 
 impl Honest for Pbft {
     fn start(from: Recovery) -> Recovered<Self> {
-        let Recovery { id, key, genesis, seed, records, tip, now } = from;
-        Self::recover(EngineConfig { id, key, genesis, seed }, records, tip, now)
+        Self::recover(from.config, from.records, from.tip, from.now)
             .map_err(|error| error.to_string().into())
     }
 

@@ -3,7 +3,6 @@
 use super::{AttackContext, Honest};
 use crate::server::{Recovered, Recovery};
 use conclave_crypto::digest::Digest;
-use conclave_engines::byzantine::EngineConfig;
 use conclave_engines::tendermint::Tendermint;
 use conclave_engines::tendermint::message::{Message, PRECOMMIT, PREVOTE, Precommit, Proposal};
 use conclave_protocol::engine_status::EngineStatus;
@@ -14,8 +13,7 @@ use std::sync::Arc;
 
 impl Honest for Tendermint {
     fn start(from: Recovery) -> Recovered<Self> {
-        let Recovery { id, key, genesis, seed, records, tip, now } = from;
-        Self::recover(EngineConfig { id, key, genesis, seed }, records, tip, now)
+        Self::recover(from.config, from.records, from.tip, from.now)
             .map_err(|error| error.to_string().into())
     }
 
