@@ -25,7 +25,7 @@ use conclave_engines::raft::RaftConfig;
 use conclave_engines::raft::family::Family;
 use conclave_engines::tendermint::Tendermint;
 use conclave_protocol::protocols::EngineKind;
-use std::io::{ErrorKind, IsTerminal, Read, Write as _};
+use std::io::{ErrorKind, IsTerminal, Write as _};
 use std::path::PathBuf;
 use std::task::Poll;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -224,7 +224,7 @@ fn start(args: StartArgs) -> Result<(), CommandError> {
     }
     let shutdown = Shutdown::default();
     if args.stop_on_eof {
-        stop_on_eof(shutdown.clone());
+        shutdown.request_on_eof();
     }
     stop_on_signal(shutdown.clone()).map_err(|error| {
         CommandError::new(ExitCode::Io, format!("cannot wait for signals: {error}"))
@@ -327,16 +327,6 @@ fn log_to_stderr(asked: Option<Format>, home: &NodeHome) -> Result<WorkerGuard, 
     let refused = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
     let coloured = std::io::stderr().is_terminal() && !refused;
     Ok(log::to_stderr(filter, if json { LineFormat::Json } else { LineFormat::Text { coloured } }))
-}
-
-/// Stops the node when its standard input ends, which the process that started the node holds open.
-fn stop_on_eof(shutdown: Shutdown) {
-    std::thread::spawn(move || {
-        let mut sink = [0; 256];
-        let mut stdin = std::io::stdin().lock();
-        while stdin.read(&mut sink).is_ok_and(|n| n > 0) {}
-        shutdown.request();
-    });
 }
 
 /// The first SIGTERM, SIGINT or SIGHUP asks for a clean stop; the next one ends the process at once, which loses no

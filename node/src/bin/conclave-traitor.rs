@@ -11,7 +11,6 @@ use conclave_engines::tendermint::Tendermint;
 use conclave_node::server::{self, EngineStart, Shutdown};
 use conclave_node::traitor::{Attack, Treason, alter_block, lone_leader, start_around};
 use conclave_protocol::protocols::{EngineKind, Protocol};
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -115,13 +114,7 @@ fn run<E: Engine + 'static>(
 ) -> Result<(), String> {
     let shutdown = Shutdown::default();
     if until_eof {
-        let shutdown = shutdown.clone();
-        std::thread::spawn(move || {
-            let mut sink = [0; 256];
-            let mut stdin = std::io::stdin().lock();
-            while stdin.read(&mut sink).is_ok_and(|read| read > 0) {}
-            shutdown.request();
-        });
+        shutdown.request_on_eof();
     }
     server::run(directory.to_owned(), home, None, &shutdown, engine)
         .map_err(|error| error.to_string())

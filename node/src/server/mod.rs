@@ -44,6 +44,7 @@ use conclave_protocol::version::ClusterVersion;
 use parking_lot::Mutex;
 use sd_notify::NotifyState;
 use startup::Ports;
+use std::io::Read as _;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -61,6 +62,17 @@ impl Shutdown {
         if let Some(failure) = &slot.1 {
             failure.end(StopReason::Stopped);
         }
+    }
+
+    /// Asks for a clean stop when standard input ends, which the process that started the node holds open.
+    pub fn request_on_eof(&self) {
+        let shutdown = self.clone();
+        std::thread::spawn(move || {
+            let mut sink = [0; 256];
+            let mut stdin = std::io::stdin().lock();
+            while stdin.read(&mut sink).is_ok_and(|read| read > 0) {}
+            shutdown.request();
+        });
     }
 
     fn watch(&self, failure: &Arc<Failure>) {
