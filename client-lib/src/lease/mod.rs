@@ -17,7 +17,7 @@ pub(crate) mod clock;
 mod keep_alive;
 mod renewals;
 
-use conclave_protocol::frames::lease_timers::{Median, TimerQuery};
+use conclave_protocol::frames::lease_timers::{Median, TimeToLive, TimerQuery};
 use conclave_protocol::frames::read_wire::Consistency;
 use conclave_protocol::kv::call::{
     Call, CallError, LeaseCall, LeaseId, LeaseResponse, Reply, Response, Revision,
@@ -53,20 +53,6 @@ pub struct Lease {
     /// An `Instant` does not count the time for which the machine is suspended, so prefer [`Self::remaining`].
     pub valid_until: Instant,
     /// The revision of the store at the grant or renewal.
-    pub revision: Revision,
-}
-
-/// The state of a lease, as [`Client::time_to_live`] finds it.
-#[doc(hidden)]
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TimeToLive {
-    /// The time to live that was granted.
-    pub granted: Duration,
-    /// The median of a quorum's timers. It is an estimate; a holder relies on [`Lease::remaining`].
-    pub remaining: Duration,
-    /// Its keys in order, if they were asked for.
-    pub keys: Vec<Vec<u8>>,
-    /// The revision of the store at the read.
     pub revision: Revision,
 }
 

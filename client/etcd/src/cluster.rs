@@ -2,6 +2,7 @@
 //! this crate.
 
 use conclave_client_core::watch::{Update, WatchId, WatchOptions};
+use conclave_protocol::frames::lease_timers::TimeToLive;
 use conclave_protocol::kv::call::{Call, CallError, LeaseId, Reply, Revision};
 use conclave_protocol::types::RequestPosition;
 use futures_util::future::BoxFuture;
@@ -78,19 +79,6 @@ pub struct RenewedLease {
     pub ttl: Duration,
     /// The end of that time, counted from when the renewal was sent.
     pub valid_until: Instant,
-    /// The revision of the store.
-    pub revision: Revision,
-}
-
-/// A lease that exists.
-#[derive(Clone, Debug)]
-pub struct TimeToLive {
-    /// The time to live that was granted.
-    pub granted: Duration,
-    /// The part of it that is left.
-    pub remaining: Duration,
-    /// The lease's keys, if they were wanted.
-    pub keys: Vec<Vec<u8>>,
     /// The revision of the store.
     pub revision: Revision,
 }

@@ -1,6 +1,7 @@
 //! A cluster for tests, which follows a script and records what it is asked.
 
 use conclave_client_core::watch::{Update, WatchId, WatchOptions};
+use conclave_protocol::frames::lease_timers::TimeToLive;
 use conclave_protocol::kv::call::{Call, CallError, LeaseId, Reply, Revision};
 use conclave_system::users::ROOT;
 use futures_util::future::FutureExt as _;
@@ -10,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 
 use crate::caller::Caller;
-use crate::cluster::{Cluster, ClusterError, MayHold, Pending, RenewedLease, TimeToLive, Watches};
+use crate::cluster::{Cluster, ClusterError, MayHold, Pending, RenewedLease, Watches};
 use crate::gateway::{Gateway, Identity, Options};
 
 /// It wakes nobody: tests of watches poll by hand after each step.

@@ -56,7 +56,7 @@ mod status;
 mod tls;
 mod watch;
 
-pub use cluster::{Cluster, ClusterError, MayHold, Pending, RenewedLease, TimeToLive, Watches};
+pub use cluster::{Cluster, ClusterError, MayHold, Pending, RenewedLease, Watches};
 pub use gateway::{Identity, Options};
 pub use log::{WriteOutcome, position_text};
 pub use own::{EventStream, OwnResponse, OwnRoutes, Route};

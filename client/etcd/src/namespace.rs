@@ -2,6 +2,7 @@
 //! a program with fixed keys can run under that of its organization.
 
 use conclave_client_core::watch::{Update, WatchId, WatchOptions};
+use conclave_protocol::frames::lease_timers::TimeToLive;
 use conclave_protocol::kv::call::{
     Call, Entry, KeyRange, LeaseId, Op, OpResult, Reply, Response, Revision,
 };
@@ -10,7 +11,7 @@ use conclave_protocol::types::RequestPosition;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use crate::cluster::{Cluster, MayHold, Pending, RenewedLease, TimeToLive, Watches};
+use crate::cluster::{Cluster, MayHold, Pending, RenewedLease, Watches};
 
 /// A cluster, or a stream of its watches, of which only the keys under a prefix are visible.
 pub(crate) struct Namespaced<T: ?Sized> {

@@ -1,10 +1,11 @@
 //! `conclave lease`, with the commands and the lines of `etcdctl lease`.
 
 use clap::{Args, Subcommand};
-use conclave_client_lib::lease::{Lease, TimeToLive};
+use conclave_client_lib::lease::Lease;
 use conclave_client_lib::text::{insert_bytes, one_line, parse_duration, shown};
 use conclave_client_lib::{CallFailure, Client};
 use conclave_config::ExitCode;
+use conclave_protocol::frames::lease_timers::TimeToLive;
 use conclave_protocol::kv::call::{CallError, LeaseId};
 use serde_json::{Map, Value, json};
 use std::time::Duration;

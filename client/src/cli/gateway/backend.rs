@@ -2,10 +2,11 @@
 
 use conclave_client_core::watch::{Update, WatchId, WatchOptions};
 use conclave_client_lib::internal::{WatchControl, WatchStream};
-use conclave_client_lib::lease::{self, Lease};
+use conclave_client_lib::lease::Lease;
 use conclave_client_lib::{Called, Client, ClientError};
 use conclave_crypto::envelope::is_marked;
-use conclave_etcd::{Cluster, ClusterError, MayHold, Pending, RenewedLease, TimeToLive, Watches};
+use conclave_etcd::{Cluster, ClusterError, MayHold, Pending, RenewedLease, Watches};
+use conclave_protocol::frames::lease_timers::TimeToLive;
 use conclave_protocol::frames::read_wire::Consistency;
 use conclave_protocol::kv::HasEntries as _;
 use conclave_protocol::kv::call::{Call, Entry, LeaseId, Op, OpResult, Reply, Response, Revision};
@@ -170,15 +171,9 @@ impl Cluster for Backend {
     }
 
     fn time_to_live(&self, lease: LeaseId, with_keys: bool) -> Pending<'_, Option<TimeToLive>> {
-        Box::pin(async move {
-            let found = self.calls.time_to_live(lease, with_keys).await.map_err(cluster_error)?;
-            Ok(found.map(|lease::TimeToLive { granted, remaining, keys, revision }| TimeToLive {
-                granted,
-                remaining,
-                keys,
-                revision,
-            }))
-        })
+        Box::pin(
+            async move { self.calls.time_to_live(lease, with_keys).await.map_err(cluster_error) },
+        )
     }
 
     fn leases(&self) -> Pending<'_, (Vec<LeaseId>, Revision)> {

@@ -8,11 +8,25 @@
 //! | 9, 8  | the tag of leases, the id   |                                                      |
 //! | 1, 8  |                             | whether the lease exists; if so, the milliseconds left |
 
-use crate::kv::call::LeaseId;
+use crate::kv::call::{LeaseId, Revision};
 use crate::outcome::State;
 use crate::types::{ReplicaId, Sequence};
 use crate::{tagged, wire};
 use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The state of a lease that exists, as a client finds it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TimeToLive {
+    /// The time to live that was granted.
+    pub granted: Duration,
+    /// The median of a quorum's timers. It is an estimate; a holder counts from its own last renewal.
+    pub remaining: Duration,
+    /// Its keys in order, if they were asked for.
+    pub keys: Vec<Vec<u8>>,
+    /// The revision of the store at the read.
+    pub revision: Revision,
+}
 
 /// The replies to one question about a lease's timer.
 #[derive(Debug)]
