@@ -8,7 +8,7 @@ use prometheus_client::registry::Registry;
 use std::collections::BTreeMap;
 
 use super::set_total;
-use crate::transport::{ClientCounters, MeshCounters, PeerCounters};
+use crate::transport::{ClientCounters, PeerCounters, RefusalCounters};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct EndpointReason {
@@ -42,23 +42,16 @@ impl EndpointMetrics {
     /// Takes over the transport's counters.
     pub fn show(
         &self,
-        mesh: &MeshCounters,
+        mesh: &RefusalCounters,
         peers: &BTreeMap<ReplicaId, PeerCounters>,
         clients: &ClientCounters,
     ) {
         let of_peers = |count: fn(&PeerCounters) -> u64| -> u64 { peers.values().map(count).sum() };
-        for (endpoint, throttled, refused, dropped) in [
+        for (endpoint, refusals, misbehaved, dropped) in [
             (
                 "peers",
-                mesh.held_back,
-                [
-                    ("unknown_key", mesh.unknown_keys),
-                    ("handshake", mesh.handshakes_failed),
-                    ("hello", mesh.hellos_refused),
-                    ("quota", mesh.quota_refused),
-                    ("rate", mesh.rate_limited),
-                    ("protocol", of_peers(|peer| peer.misbehaved)),
-                ],
+                mesh,
+                of_peers(|peer| peer.misbehaved),
                 [
                     ("queue_full", of_peers(|peer| peer.dropped_full)),
                     ("disconnected", of_peers(|peer| peer.dropped_down)),
@@ -67,15 +60,8 @@ impl EndpointMetrics {
             ),
             (
                 "clients",
-                clients.held_back,
-                [
-                    ("unknown_key", clients.unknown_keys),
-                    ("handshake", clients.handshakes_failed),
-                    ("hello", clients.hellos_refused),
-                    ("quota", clients.quota_refused),
-                    ("rate", clients.rate_limited),
-                    ("protocol", clients.misbehaved),
-                ],
+                &clients.refusals,
+                clients.misbehaved,
                 [
                     ("queue_full", clients.dropped_full),
                     ("disconnected", clients.dropped_gone),
@@ -83,7 +69,15 @@ impl EndpointMetrics {
                 ],
             ),
         ] {
-            set_total(&self.throttled.get_or_create(&Endpoint { endpoint }), throttled);
+            let refused = [
+                ("unknown_key", refusals.unknown_keys),
+                ("handshake", refusals.handshakes_failed),
+                ("hello", refusals.hellos_refused),
+                ("quota", refusals.quota_refused),
+                ("rate", refusals.rate_limited),
+                ("protocol", misbehaved),
+            ];
+            set_total(&self.throttled.get_or_create(&Endpoint { endpoint }), refusals.held_back);
             for (family, counts) in [(&self.refused, &refused[..]), (&self.dropped, &dropped[..])] {
                 for &(reason, count) in counts {
                     let labels = EndpointReason { endpoint, reason };

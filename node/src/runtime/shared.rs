@@ -15,7 +15,7 @@ use super::view_changes::ViewChanges;
 use super::watchdog::Watchdog;
 use crate::metrics::{Metrics, ProgressGauges, SentTraffic, set_total};
 use crate::process::ProcessUse;
-use crate::transport::{AbuseBudget, ClientCounters, MeshCounters, PeerCounters};
+use crate::transport::{AbuseBudget, ClientCounters, PeerCounters, RefusalCounters};
 use conclave_crypto::{Digest, VerifyingKey};
 use conclave_protocol::engine_status::EngineStatus;
 use conclave_protocol::evidence::Accusation;
@@ -60,7 +60,7 @@ pub struct NodeState {
     /// Reads each peer's traffic and connection from the transport.
     pub(crate) peers: Box<dyn Fn() -> BTreeMap<ReplicaId, PeerCounters> + Send + Sync>,
     /// Reads the counters of the mesh and of the endpoint for clients; `None` while they do not run.
-    pub(crate) endpoints: Box<dyn Fn() -> Option<(MeshCounters, ClientCounters)> + Send + Sync>,
+    pub(crate) endpoints: Box<dyn Fn() -> Option<(RefusalCounters, ClientCounters)> + Send + Sync>,
     /// Size of a socket's buffers, bytes, if the kernel gives less than half of what the node asks for.
     pub(crate) small_socket_buffers: Option<u64>,
     /// Reads from the transport how much was sent.

@@ -327,12 +327,7 @@ impl ClientEndpointHandle {
             dropped_gone: traffic.absent.get(),
             dropped_too_long: traffic.too_long.get(),
             misbehaved: traffic.misbehaved.get(),
-            held_back: abuse_budget.held_back(),
-            unknown_keys: refusals.unknown_keys.get(),
-            handshakes_failed: refusals.handshakes_failed.get(),
-            hellos_refused: refusals.hellos_refused.get(),
-            quota_refused: refusals.quota_refused.get(),
-            rate_limited: refusals.rate_limited.get(),
+            refusals: refusals.counters(abuse_budget.held_back()),
         }
     }
 

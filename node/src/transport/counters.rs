@@ -97,20 +97,20 @@ pub struct PeerCounters {
     pub silent_ms: Option<u64>,
 }
 
-/// The counters of the mesh that belong to no single peer.
+/// How often an endpoint has refused a connection, or held one back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct MeshCounters {
-    /// Handshakes refused because the key does not belong to a member.
+pub struct RefusalCounters {
+    /// Handshakes refused because the key is not a member's, or not a registered client's.
     pub unknown_keys: u64,
     /// Handshakes that failed or took too long.
     pub handshakes_failed: u64,
     /// Hellos refused: another version, cluster or identity.
     pub hellos_refused: u64,
-    /// Half-open connections evicted to make room.
+    /// Connections refused because of a quota, or closed to make room.
     pub quota_refused: u64,
     /// Attempts ignored because they came too fast.
     pub rate_limited: u64,
-    /// How often a peer's stream was not read for a while, because the peer had caused too much useless work.
+    /// How often a connection was not read for a while, because its other end had caused too much useless work.
     pub held_back: u64,
 }
 
@@ -137,18 +137,8 @@ pub struct ClientCounters {
     pub dropped_too_long: u64,
     /// Connections closed because the client broke the rules of this layer.
     pub misbehaved: u64,
-    /// How often a connection was not read for a while, because its client had caused too much useless work.
-    pub held_back: u64,
-    /// Handshakes refused because the key is not registered.
-    pub unknown_keys: u64,
-    /// Handshakes that failed or took too long.
-    pub handshakes_failed: u64,
-    /// Hellos refused: another version, cluster or replica.
-    pub hellos_refused: u64,
-    /// Connections refused because of a quota, or closed to make room.
-    pub quota_refused: u64,
-    /// Attempts ignored because they came too fast.
-    pub rate_limited: u64,
+    /// The clients that were refused or held back.
+    pub refusals: RefusalCounters,
 }
 
 /// The counters of attempts to connect that failed or were refused.
@@ -159,4 +149,17 @@ pub(super) struct Refusals {
     pub(super) hellos_refused: Count,
     pub(super) quota_refused: Count,
     pub(super) rate_limited: Count,
+}
+
+impl Refusals {
+    pub(super) fn counters(&self, held_back: u64) -> RefusalCounters {
+        RefusalCounters {
+            unknown_keys: self.unknown_keys.get(),
+            handshakes_failed: self.handshakes_failed.get(),
+            hellos_refused: self.hellos_refused.get(),
+            quota_refused: self.quota_refused.get(),
+            rate_limited: self.rate_limited.get(),
+            held_back,
+        }
+    }
 }

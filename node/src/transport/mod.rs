@@ -49,7 +49,7 @@ pub use abuse::AbuseBudget;
 pub(crate) use clients::{ClientEndpoint, ClientEndpointConfig};
 pub use clients::{ClientEndpointHandle, ClientEvent, ConnectionId};
 pub use conclave_consensus::host::Offence;
-pub use counters::{ClientCounters, MeshCounters, PeerCounters};
+pub use counters::{ClientCounters, PeerCounters, RefusalCounters};
 pub use inbound::Credit;
 pub(crate) use limits::client_frame_max;
 pub use limits::{ClassLimits, ClientLimits, HandshakeLimits, PeerLimits, Rate};

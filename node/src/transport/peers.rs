@@ -51,7 +51,7 @@ use super::lane::{Frame, Lane, LaneCaps, Pushed};
 use super::limits::{Audience, Throttle, endpoint_config, harden};
 use super::thread::{EndpointSlot, ThreadCore};
 use super::{
-    AbuseBudget, Class, Delivery, MeshCounters, PeerCounters, PeerLimits, Port, TransportError,
+    AbuseBudget, Class, Delivery, PeerCounters, PeerLimits, Port, RefusalCounters, TransportError,
     TransportThread,
 };
 
@@ -349,16 +349,8 @@ impl PeerMeshHandle {
     }
 
     /// The counters of refused attempts to connect, and of peers that were not read for a while.
-    pub fn counters(&self) -> MeshCounters {
-        let refusals = &self.0.refusals;
-        MeshCounters {
-            unknown_keys: refusals.unknown_keys.get(),
-            handshakes_failed: refusals.handshakes_failed.get(),
-            hellos_refused: refusals.hellos_refused.get(),
-            quota_refused: refusals.quota_refused.get(),
-            rate_limited: refusals.rate_limited.get(),
-            held_back: self.0.abuse_budget.held_back(),
-        }
+    pub fn counters(&self) -> RefusalCounters {
+        self.0.refusals.counters(self.0.abuse_budget.held_back())
     }
 
     /// As [`Self::set_peers`], with one entry for each member.

@@ -197,7 +197,9 @@ fn strangers_that_stall_keep_no_registered_client_out() {
     }
     let honest = client(1);
     let _sessions = [session(&honest, &node), session(&honest, &node)];
-    eventually("a stranger gives its slot up", || node.endpoint.counters().quota_refused == 1);
+    eventually("a stranger gives its slot up", || {
+        node.endpoint.counters().refusals.quota_refused == 1
+    });
     node.thread.stop();
 }
 
@@ -224,7 +226,7 @@ fn an_unregistered_key_is_refused_in_the_handshake() {
         let error = stranger.wait(connection.closed());
         assert!(matches!(error, ConnectionError::ConnectionClosed(_)), "{error}");
     }
-    eventually("the refusal is counted", || node.endpoint.counters().unknown_keys == 1);
+    eventually("the refusal is counted", || node.endpoint.counters().refusals.unknown_keys == 1);
     assert!(node.events.try_recv().is_err());
     node.thread.stop();
 }
@@ -253,7 +255,7 @@ fn a_client_of_another_cluster_version_or_replica_is_told_so() {
         let session = open(&client, &node, &hello);
         assert_eq!(client.closed(&session.connection).0, code);
     }
-    assert_eq!(node.endpoint.counters().hellos_refused, 4);
+    assert_eq!(node.endpoint.counters().refusals.hellos_refused, 4);
     assert!(node.events.try_recv().is_err());
     node.thread.stop();
 }
@@ -300,7 +302,7 @@ fn when_all_connections_are_taken_the_client_that_has_most_gives_one_to_another(
     let (code, reason) = clients[4].closed(&refused);
     assert!(code == CloseCode::Quota && reason.contains("all 4 connections"), "{reason}");
     let counters = node.endpoint.counters();
-    assert_eq!((counters.quota_refused, counters.hellos_refused), (3, 0));
+    assert_eq!((counters.refusals.quota_refused, counters.refusals.hellos_refused), (3, 0));
     node.thread.stop();
 }
 
@@ -318,13 +320,13 @@ fn handshakes_that_come_too_fast_wait_and_those_of_other_addresses_do_not() {
     let _first: Vec<_> = crowd[1..4].iter().map(|client| session(client, &node)).collect();
     let other = Rogue::on(SocketAddr::from(([127, 0, 0, 2], 0)), key(5), ALPN_CLIENT);
     let _other = session(&other, &node);
-    assert_eq!(node.endpoint.counters().rate_limited, 0);
+    assert_eq!(node.endpoint.counters().refusals.rate_limited, 0);
     let too_soon = since.elapsed() < Duration::from_secs(1);
     let _last = session(&crowd[4], &node);
     assert!(since.elapsed() >= Duration::from_millis(900), "three at once, then one a second");
     let counters = node.endpoint.counters();
-    assert!(!too_soon || counters.rate_limited > 0, "{counters:?}");
-    assert_eq!(counters.quota_refused, 0);
+    assert!(!too_soon || counters.refusals.rate_limited > 0, "{counters:?}");
+    assert_eq!(counters.refusals.quota_refused, 0);
     node.thread.stop();
 }
 
@@ -346,7 +348,7 @@ fn a_client_that_causes_trouble_is_not_read_for_a_while_and_others_are_served() 
     assert_eq!(node.frames().2.frames, [&b"other"[..]]);
     assert_eq!(node.frames().2.frames, [&b"second"[..]]);
     assert!(since.elapsed() >= Duration::from_millis(500), "{:?}", since.elapsed());
-    assert!(node.endpoint.counters().held_back > 0);
+    assert!(node.endpoint.counters().refusals.held_back > 0);
     node.thread.stop();
 }
 
@@ -384,7 +386,7 @@ fn a_client_without_hello_is_cut() {
     let connection = silent.connect(node.address(), key(50).public()).unwrap();
     silent.wait(connection.closed());
     eventually("the failed handshake is counted", || {
-        node.endpoint.counters().handshakes_failed == 1
+        node.endpoint.counters().refusals.handshakes_failed == 1
     });
     assert!(node.events.try_recv().is_err());
     node.thread.stop();
