@@ -30,6 +30,11 @@ const LOOK_MS: u64 = if simulation::ENABLED { 20 } else { 1_000 };
 /// The pause between two steps of longer work, which leaves the disk and the processors to agreement. Milliseconds.
 const STEP_MS: u64 = 5;
 
+/// The size of a snapshot's write, for which the executor's writes wait. Tests and the simulator have few rows, and still need
+/// several steps. Bytes.
+const SNAPSHOT_STEP_BYTES: usize =
+    if cfg!(test) || simulation::ENABLED { 1 << 10 } else { 512 << 10 };
+
 /// The pause after a snapshot has failed. Milliseconds.
 const RETRY_MS: u64 = if simulation::ENABLED { 200 } else { 10_000 };
 
@@ -286,7 +291,7 @@ impl<S: Storage> Pruner<S> {
         if let Some(failed) = self.lacks_space(0) {
             return Ok(Some(failed));
         }
-        Ok(match saving.step(&*self.storage)? {
+        Ok(match saving.step(&*self.storage, SNAPSHOT_STEP_BYTES)? {
             SavingStep::More => {
                 (self.saving, self.is_busy) = (Some(saving), true);
                 None

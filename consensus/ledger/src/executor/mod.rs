@@ -27,6 +27,8 @@ mod disputes;
 mod epoch_tests;
 mod extended;
 mod governing;
+#[cfg(test)]
+mod install_tests;
 mod leases;
 mod migration;
 mod open;

@@ -35,9 +35,6 @@ const SKIPPED_MAX: u64 = 8192;
 /// again.
 const UNSAVED_MAX: u64 = 1024;
 
-/// The most rows of the index of deletes that one step looks at.
-const SWEPT_MAX: usize = if cfg!(test) { 2 } else { 4096 };
-
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct IndexProgress {
     /// All blocks up to this one are indexed.
@@ -59,6 +56,8 @@ pub struct Indexer<S> {
     unwritten: WriteBatch,
     /// The floor at which the last sweep began, and the row at which it goes on if it has not ended.
     sweep: (Sequence, Option<Vec<u8>>),
+    /// The most rows of the index of deletes that one step looks at.
+    swept_max: usize,
 }
 
 impl<S: Storage> Indexer<S> {
@@ -66,11 +65,11 @@ impl<S: Storage> Indexer<S> {
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn open(ledger: LedgerHandle<S>) -> Result<Self, StorageError> {
+    pub fn open(ledger: LedgerHandle<S>, swept_max: usize) -> Result<Self, StorageError> {
         let progress: IndexProgress =
             read(ledger.storage(), Table::Meta, META_INDEXED)?.unwrap_or_default();
         let (unwritten, sweep) = (WriteBatch::default(), (Sequence(1), None));
-        Ok(Self { ledger, saved: progress.through, progress, unwritten, sweep })
+        Ok(Self { ledger, saved: progress.through, progress, unwritten, sweep, swept_max })
     }
 
     /// Whether a pass is in progress.
@@ -111,7 +110,8 @@ impl<S: Storage> Indexer<S> {
             self.sweep = (floor, Some(Vec::new()));
         }
         if let Some(from) = &self.sweep.1 {
-            self.sweep.1 = sweep_deletes(self.ledger.storage(), (from, SWEPT_MAX), floor, write)?;
+            self.sweep.1 =
+                sweep_deletes(self.ledger.storage(), (from, self.swept_max), floor, write)?;
         }
         Ok(self.sweep.1.is_some())
     }

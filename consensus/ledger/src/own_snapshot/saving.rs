@@ -4,16 +4,11 @@ use super::{COPIES, COPIES_END, META_SNAPSHOT, OwnSnapshot, copy_key, delete_cop
 use crate::blocks::StateAt;
 use crate::storage::{Durability, Storage, WriteBatch};
 use conclave_crypto::digest::Digest;
-use conclave_crypto::simulation;
 use conclave_protocol::state_trie::{Node, Position, leaf_digest, root_digest, value_digest};
 use conclave_protocol::table::{StorageError, Table};
 use conclave_protocol::transfer_target::TransferTarget;
 use conclave_protocol::wire;
 use std::ops::ControlFlow;
-
-/// The size of one write, for which the executor's writes wait. Tests and the simulator have few rows, and still need
-/// several steps. Bytes.
-const STEP_BYTES: usize = if cfg!(test) || simulation::ENABLED { 1 << 10 } else { 512 << 10 };
 
 /// Every so many steps the copy is synced. One large sync at its end would stall the journal, which shares the disk.
 const STEPS_PER_SYNC: u64 = 8;
@@ -71,13 +66,17 @@ impl Saving {
         delete_copies(ledger, WriteBatch::default(), (&from, COPIES_END), Durability::Buffered)
     }
 
-    /// Copies about [`STEP_BYTES`], or completes the snapshot.
-    pub fn step(&mut self, ledger: &impl Storage) -> Result<SavingStep, StorageError> {
+    /// Copies about `step_bytes`, or completes the snapshot.
+    pub fn step(
+        &mut self,
+        ledger: &impl Storage,
+        step_bytes: usize,
+    ) -> Result<SavingStep, StorageError> {
         let Some(table) = TABLES.get(self.next.0).copied() else { return self.complete(ledger) };
         let source = if table == Table::Trie { &self.state.trie } else { &self.state.tables };
         let (mut write, mut bytes, mut rest) = (WriteBatch::default(), 0, None);
         source.visit(table, &self.next.1, None, &mut |key, value| {
-            if bytes >= STEP_BYTES {
+            if bytes >= step_bytes {
                 rest = Some(key.to_vec());
                 return ControlFlow::Break(());
             }

@@ -41,9 +41,6 @@ const SKIPPED_MAX: usize = 8;
 const ROW_BYTES: usize = 128;
 const SEEK_BYTES: usize = 2 << 10;
 
-/// A scan ends with the key at which it has done this much work.
-const SCAN_BYTES_MAX: usize = if cfg!(test) { 1 << 10 } else { 4 << 20 };
-
 /// Indexes a ledger one block at a time. One per storage.
 pub struct Index<S, I = S> {
     ledger: LedgerHandle<S>,
@@ -211,12 +208,14 @@ impl<S: Storage, I: Storage> Index<S, I> {
         newest.map_or(Ok(None), |(row, value)| Ok(parse::<Put>(Table::Meta, &row, &value)?.lease))
     }
 
-    /// The first keys of a range that existed after the block `at`, which has to be indexed.
+    /// The first keys of a range that existed after the block `at`, which has to be indexed. The scan ends with the key at which it
+    /// has done `work_bytes_max`.
     pub fn scan(
         &self,
         keys: &KeyRange,
         at: Sequence,
         limit: usize,
+        work_bytes_max: usize,
     ) -> Result<Scanned, StorageError> {
         let end = keys.to.as_ref().map_or_else(|| KEYS.1.to_vec(), |to| escaped(KEYS.0, to));
         let (mut scanned, mut found) = (Scanned::default(), Vec::new());
@@ -231,7 +230,7 @@ impl<S: Storage, I: Storage> Index<S, I> {
                     return ControlFlow::Continue(());
                 };
                 if name != current {
-                    let is_full = found.len() >= limit || scanned.work_bytes >= SCAN_BYTES_MAX;
+                    let is_full = found.len() >= limit || scanned.work_bytes >= work_bytes_max;
                     if is_full && !current.is_empty() {
                         scanned.next = Some(unescaped(KEYS.0, name));
                         return ControlFlow::Break(());

@@ -185,9 +185,10 @@ fn a_feed_ends_where_the_changelog_has_a_gap_and_waits_for_a_future_revision() {
 #[test]
 fn a_replaced_row_that_was_not_kept_is_marked_and_does_not_end_the_feed() {
     let mut replica = Replica::new(Store::switched());
-    (0..9).for_each(|number| replica.store.put(&format!("k{number}"), vec![0; 1_000_000]));
-    replica.open(0, "k8", replica.store.revision().next().0);
-    replica.block([Delete::new(KeyRange::ALL).into(), put("k8")]);
+    // A block keeps 64 MiB of the rows that it replaces.
+    (10..80).for_each(|number| replica.store.put(&format!("k{number}"), vec![0; 1_000_000]));
+    replica.open(0, "k79", replica.store.revision().next().0);
+    replica.block([Delete::new(KeyRange::ALL).into(), put("k79")]);
     let changes = changes_of(replica.reports());
     assert_eq!(changes.iter().map(|it| it.previous_omitted).collect::<Vec<_>>(), [true, false]);
 }

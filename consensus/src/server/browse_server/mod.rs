@@ -24,6 +24,9 @@ use std::sync::Arc;
 /// A page of changes ends after blocks of this size in total, so that other clients get their turn. Bytes.
 const READ_BYTES_MAX: usize = 32 << 20;
 
+/// The most rows of the index of deletes that one step looks at.
+const SWEPT_MAX: usize = if cfg!(test) { 2 } else { 4096 };
+
 /// A signature or a read at a random place counts as this many bytes of work.
 const STEP_BYTES: usize = 8 << 10;
 
@@ -67,7 +70,12 @@ impl<S: Storage> BrowseServer<S> {
     /// # Errors
     /// When the storage fails.
     pub fn open(ledger: LedgerHandle<S>) -> Result<Self, StorageError> {
-        Ok(Self { indexer: Indexer::open(ledger.clone())?, ledger, last: None, work_bytes: 0 })
+        Ok(Self {
+            indexer: Indexer::open(ledger.clone(), SWEPT_MAX)?,
+            ledger,
+            last: None,
+            work_bytes: 0,
+        })
     }
 
     /// The ledger's indexer, which the caller drives between queries.

@@ -151,7 +151,8 @@ fn a_replica_refuses_a_revision_that_it_has_not_reached_or_cannot_go_back_to() {
 #[test]
 fn a_query_that_meets_an_omitted_row_is_charged_for_the_rows_that_were_read() {
     let mut store = Store::switched();
-    (0..9).for_each(|key: u8| store.put(&key.to_string(), vec![7; (1 << 20) - 48]));
+    // A block keeps 64 MiB of the rows that it replaces.
+    (10..75).for_each(|key: u8| store.put(&key.to_string(), vec![7; (1 << 20) - 48]));
     let revision = store.revision();
     store.call(ADMIN, &Delete::new(KeyRange::ALL).into()).unwrap();
     let tip = Tip { revision: store.revision(), ..Tip::default() };

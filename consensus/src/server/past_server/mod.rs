@@ -24,6 +24,9 @@ use std::sync::Arc;
 /// A page ends after this much work, so that other clients get their turn. Bytes.
 const WORK_BYTES_MAX: usize = if cfg!(test) { 20 << 10 } else { 16 << 20 };
 
+/// A scan ends with the key at which it has done this much work.
+const SCAN_BYTES_MAX: usize = if cfg!(test) { 1 << 10 } else { 4 << 20 };
+
 /// A read at a random place counts as this many bytes of work.
 const STEP_BYTES: usize = 4 << 10;
 
@@ -212,7 +215,7 @@ impl<S: Storage, I: Storage> PastServer<S, I> {
         ahead: &mut BTreeMap<ChangePlace, Change>,
         draft: &mut PageDraft,
     ) -> Result<Option<Vec<u8>>, PastQueryStop> {
-        let scanned = self.index.scan(keys, at, draft.limit)?;
+        let scanned = self.index.scan(keys, at, draft.limit, SCAN_BYTES_MAX)?;
         self.work_bytes += scanned.work_bytes;
         for (key, place) in scanned.keys {
             if draft.is_full() {
