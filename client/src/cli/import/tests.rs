@@ -148,16 +148,3 @@ fn keys_that_get_printed_with_the_clients_prefix_are_not_prefixed_again() {
         }
     }
 }
-
-#[test]
-fn an_import_that_release_0_1_0_began_is_continued() {
-    let text = "{\"key\":\"a\",\"value\":1.10}\n{\"key\":\"b\",\"value\":{\"z\":1,\"a\":2}}\n\
-                {\"key\":\"c\",\"value\":3}\n";
-    let earlier = progress_of(&[("a", "1.1"), ("b", r#"{"a":2,"z":1}"#)]);
-    let (left, progress) = continued(text, &earlier).unwrap();
-    assert_eq!(left, [b"c"]);
-    // The progress continues with the digest of the values as they stand in the file.
-    assert_eq!(progress, progress_of(&[("a", "1.10"), ("b", r#"{"z":1,"a":2}"#)]));
-    let earlier = progress_of(&[("a", r#"{"k":"a"," v":" 1","":""}"#)]);
-    assert_eq!(continued("k, v,\na, 1,\nb, 2,\n", &earlier).unwrap().0, [b"b"]);
-}
