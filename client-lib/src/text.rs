@@ -174,13 +174,10 @@ pub(crate) const DURATION_MAX: Duration = Duration::from_secs(366 * 86_400);
 /// # Errors
 /// A sentence that says what was expected.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    match humantime::parse_duration(text) {
-        Ok(duration) if duration <= DURATION_MAX => Ok(duration),
-        Ok(_) => Err(format!("expected at most 366 days, found '{text}'")),
-        Err(_) => Err(format!(
-            "expected a duration with its unit, such as 500ms, 10s, 2m or 1h, found '{text}'"
-        )),
-    }
+    let duration = conclave_config::parse_duration(text)?;
+    (duration <= DURATION_MAX)
+        .then_some(duration)
+        .ok_or_else(|| format!("expected at most 366 days, found '{text}'"))
 }
 
 /// A count with thousands separated: `1,234,567`.
@@ -292,7 +289,9 @@ mod tests {
         ] {
             assert_eq!(parse_duration(text), Ok(Duration::from_millis(milliseconds)), "{text}");
         }
-        for text in ["", "s", "-1s", "10", "1.5", "367d", "1e9h", "1.2.3s", "99999999h", "nan"] {
+        for text in
+            ["5M", "", "s", "-1s", "10", "1.5", "367d", "1e9h", "1.2.3s", "99999999h", "nan"]
+        {
             assert!(parse_duration(text).is_err(), "{text}");
         }
     }

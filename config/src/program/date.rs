@@ -1,4 +1,4 @@
-//! Ledger times as people read them.
+//! Times and durations as people read and type them.
 
 use conclave_protocol::types::Timestamp;
 use std::time::{Duration, UNIX_EPOCH};
@@ -13,6 +13,17 @@ pub fn date(time: Timestamp) -> String {
         return format!("{} ms after 1970-01-01T00:00:00Z", time.0);
     }
     humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(time.0)).to_string()
+}
+
+/// Parses a duration with its unit: `500ms`, `1.5s`, `2m`, `1h 30m`.
+///
+/// # Errors
+/// A sentence that says what was expected.
+pub fn parse_duration(text: &str) -> Result<Duration, String> {
+    // The library reads `5M` as five months, where a user probably means minutes.
+    humantime::parse_duration(text).ok().filter(|_| !text.contains('M')).ok_or_else(|| {
+        format!("expected a duration with its unit in lower case, such as 500ms, 1.5s, 2m or 1h, found '{text}'")
+    })
 }
 
 #[cfg(test)]

@@ -33,7 +33,7 @@ pub(super) struct Verify {
     #[arg(long, value_name = "RECEIPT")]
     pin: Vec<PathBuf>,
     /// Demand a last block that is no older than this, by this machine's clock: 30m, 2h, 7d.
-    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = conclave_config::parse_duration)]
     max_age: Option<Duration>,
 }
 

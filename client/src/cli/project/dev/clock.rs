@@ -48,7 +48,7 @@ pub(super) async fn jump_on_request(cluster: &Cluster) -> Result<(), Failure> {
 
 /// The offset after the jump that this line asks for.
 fn after(offset: Duration, line: &str) -> Result<Duration, &'static str> {
-    let jump = line.strip_prefix('+').and_then(|it| humantime::parse_duration(it).ok());
+    let jump = line.strip_prefix('+').and_then(|it| conclave_config::parse_duration(it).ok());
     let jump =
         jump.ok_or("type a duration such as +31d or +2h to move the clock; it cannot go back")?;
     Some(offset.saturating_add(jump))
