@@ -355,7 +355,18 @@ mod tests {
             let found = read(Some(encoding_rs::UTF_16LE), Header::FirstLine).unwrap();
             assert_eq!(found.record.key, b"k");
         }
-        assert_eq!(rows("k,v\na,\0\n", None, Repeats::Refuse)[0].2, r#"{"k":"a","v":"\u0000"}"#);
+    }
+
+    #[test]
+    fn a_csv_file_that_is_damaged_or_joined_to_another_is_refused_at_that_line() {
+        for (rest, cause) in
+            [("b,Ro\0\0", "NUL"), ("b\0,\0R\0", "NUL"), ("\u{feff}k,v\n", "another file")]
+        {
+            let text = format!("k,v\na,Oslo\n{rest}");
+            let mut records = open(std::io::Cursor::new(text), &Options::default()).unwrap();
+            let error = records.find_map(Result::err).unwrap();
+            assert!(error.line == 3 && error.reason.contains(cause), "{error}");
+        }
     }
 
     #[test]

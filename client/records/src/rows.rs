@@ -179,6 +179,14 @@ impl CsvRows {
     }
 
     fn check(&self, line: u64, row: &csv::StringRecord) -> Result<(), RecordError> {
+        if row.as_slice().contains('\0') {
+            let reason = "a NUL character shows that the file is damaged here, or goes on in another encoding; export it again";
+            return Err(RecordError::new(line, reason));
+        }
+        if row[0].starts_with('\u{feff}') {
+            let reason = "a byte order mark shows that another file begins here; import each file on its own";
+            return Err(RecordError::new(line, reason));
+        }
         let columns = self.columns.len();
         let beyond = row.iter().skip(columns).any(|field| !field.trim().is_empty());
         if row.len() < columns || beyond {
