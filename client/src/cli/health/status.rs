@@ -354,6 +354,16 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn without_a_quorum_the_verdict_names_a_mismatch() {
+        let mut rows = Vec::from_iter((0..4).map(|id| of_role(id, "backup")));
+        for row in &mut rows[2..] {
+            (row.status, row.mismatched) = (Err("upgrade it".to_owned()), true);
+        }
+        let message = verdict(&rows, Faults::Byzantine).unwrap_err().message;
+        assert!(message.ends_with("3 make a quorum; upgrade it"), "{message}");
+    }
+
+    #[test]
     fn waiting_is_advised_only_where_it_helps() {
         let told = |roles: [&str; 4]| {
             let rows: Vec<_> = (0..).zip(roles).map(|(id, role)| of_role(id, role)).collect();

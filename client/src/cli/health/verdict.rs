@@ -19,10 +19,17 @@ pub(crate) fn verdict(rows: &[ReplicaStatus], faults: Faults) -> Result<(), Fail
     let answers = || rows.iter().filter_map(|row| row.status.as_ref().ok());
     let answered = answers().count();
     if answered < quorum {
+        let mismatch = rows
+            .iter()
+            .filter(|row| row.mismatched && !row.unknown_key)
+            .find_map(|row| row.status.as_ref().err());
+        let cause = mismatch.map_or_else(String::new, |it| {
+            format!("; {}", printable_start(it, REASON_CHARACTERS_MAX))
+        });
         return Err(Failure::new(
             ExitCode::Unreachable,
             format!(
-                "cannot reach enough replicas: {answered} of {all} replied, {quorum} make a quorum"
+                "cannot reach enough replicas: {answered} of {all} replied, {quorum} make a quorum{cause}"
             ),
         ));
     }

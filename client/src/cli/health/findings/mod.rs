@@ -330,8 +330,8 @@ fn mismatched(cluster: &Cluster<'_>) -> Vec<Finding> {
         let (problem, advice) = if connectivity.is_reached_by_others(row) {
             (
                 format!("This client cannot use its address for {}: {reason}.", name(row)),
-                "The other replicas accept that replica: correct its entry under [addresses] in client.toml, or the port \
-                 forwarding to it.",
+                "The other replicas accept that replica. Unless its release is the cause, correct its entry under [addresses] in \
+                 client.toml, or the port forwarding to it.",
             )
         } else {
             (
