@@ -84,7 +84,7 @@ impl Client {
             Err(ApplicationError::Refused(it))
                 if it.withheld().is_some() && it.reply != Failure::Unknown =>
             {
-                Box::pin(self.settle_withheld(it, request, (application, key), called)).await
+                Box::pin(self.settle_withheld(it, request, (application, key))).await
             }
             result => result,
         };
@@ -115,7 +115,7 @@ impl Client {
     /// in flight, or may have run more than 24 hours ago.
     ///
     /// # Errors
-    /// As [`Self::call_json_once`], and if the replicas are older than release 0.8.
+    /// As [`Self::call_json_once`].
     pub async fn look_up_call(
         &self,
         application: &str,
@@ -142,7 +142,6 @@ impl Client {
         withheld: Replied<Failure>,
         request: Request<'_>,
         (application, key): (&str, &str),
-        called: std::time::Instant,
     ) -> Result<Replied<String>, ApplicationError> {
         let words = withheld.withheld().unwrap_or_default();
         match self.position_of_call(application, key).await {
@@ -157,10 +156,6 @@ impl Client {
                 }
                 result => result,
             },
-            // These replicas cannot look up a key. The input was withheld only because a suspended application shows no samples.
-            Err(ClientError::Invalid(_)) if !self.knows_samples(application) => {
-                self.send(request, called).await
-            }
             Err(ClientError::Invalid(_)) => Err(ClientError::Invalid(words.to_owned()).into()),
             Err(error) => Err(error.into()),
         }
@@ -189,16 +184,15 @@ impl Client {
         let inquiry =
             Inquiry::KeyedCall { application: application.to_owned(), key: key.to_owned() };
         let advice = match self.inquire_of_quorum(&inquiry).await? {
-            Inquired::Agreed(state) => Some(Advice::decode(&state.answer)),
-            Inquired::NoQuorum { .. } if !self.has_version_4().await => None,
+            Inquired::Agreed(state) => Advice::decode(&state.answer),
             Inquired::NoQuorum { reached } => return Err(self.lookup_lacks_quorum(reached)),
         };
         let why = match advice {
-            Some(Advice::KeyedCall(first)) => return Ok(first),
+            Advice::KeyedCall(first) => return Ok(first),
             _ if self.entry_of(self.key()).await?.is_none() => {
                 "a call is looked up with a client's key, and not with an owner's"
             }
-            _ => "a lookup needs release 0.8 or later on a quorum of the replicas",
+            _ => "this cluster cannot look up a call",
         };
         Err(ClientError::Invalid(why.to_owned()))
     }

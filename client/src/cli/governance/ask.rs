@@ -170,7 +170,10 @@ pub(in crate::cli) fn explain(error: GovernError) -> Failure {
     if let GovernError::Denied(denial) = &error {
         return denied(denial);
     }
-    if !matches!(error, GovernError::Client(ClientError::Rejected { foreign: false, .. })) {
+    if !matches!(
+        error,
+        GovernError::Client(ClientError::Rejected { foreign: false, unknown: false, .. })
+    ) {
         return error.into();
     }
     // Before the switch the replicas refuse an owner's connection, and so cannot tell it the reason.
