@@ -135,11 +135,6 @@ impl Client {
         .await
     }
 
-    /// Whether the client has ever seen this application's samples.
-    pub(crate) fn knows_samples(&self, application: &str) -> bool {
-        self.sample_memory().get(application).is_some()
-    }
-
     fn lets_pass(&self, samples: &Samples, input: Input, json: &str) -> bool {
         samples.let_pass(input, json, self.has_encryption_key())
     }

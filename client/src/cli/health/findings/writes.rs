@@ -55,7 +55,8 @@ fn too_few_answer(cluster: &Cluster<'_>) -> Obstacle {
         [] => String::new(),
         rows => format!("; no reply from {}", names_and_reasons(rows)),
     };
-    let addresses = client_addresses(&cluster.silent());
+    let addresses =
+        client_addresses(&Vec::from_iter(cluster.rows.iter().filter(|row| row.status.is_err())));
     let unreachable = |is_certain, condition, problem, advice: &str| {
         new(is_certain, Severity::Unreachable, condition, problem, advice)
     };
