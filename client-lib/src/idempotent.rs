@@ -187,12 +187,12 @@ impl Client {
             Inquired::Agreed(state) => Advice::decode(&state.answer),
             Inquired::NoQuorum { reached } => return Err(self.lookup_lacks_quorum(reached)),
         };
-        let why = match advice {
-            Advice::KeyedCall(first) => return Ok(first),
-            _ if self.entry_of(self.key()).await?.is_none() => {
-                "a call is looked up with a client's key, and not with an owner's"
-            }
-            _ => "this cluster cannot look up a call",
+        if let Advice::KeyedCall(first) = advice {
+            return Ok(first);
+        }
+        let why = match self.entry_of(self.key()).await? {
+            None => "a call is looked up with a client's key, and not with an owner's",
+            Some(_) => "this cluster cannot look up a call",
         };
         Err(ClientError::Invalid(why.to_owned()))
     }
