@@ -7,13 +7,15 @@ use conclave_crypto::mistake;
 use conclave_engines::byzantine::{self, EngineConfig};
 use conclave_engines::engine::JournalKey;
 use conclave_engines::pbft::Pbft;
-use conclave_engines::raft::{self, Adopted, Raft, RaftConfig};
+use conclave_engines::raft::{self, Raft, RaftConfig};
 use conclave_engines::tendermint::Tendermint;
 use conclave_protocol::decision::LedgerTip;
 use conclave_protocol::membership::Genesis;
 use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::types::{ReplicaId, Timestamp};
 use std::sync::Arc;
+
+pub use conclave_engines::raft::Adopted;
 
 /// The journal that this replica adopts from those of the survivors, in a cluster whose replicas cannot rejoin.
 ///

@@ -206,8 +206,10 @@ impl<'a> Takeover<'a> {
     ) {
         if self.raft.accepts_transfer(from, term) && self.stand(change.next_term(self.raft)) {
             reached!("a named successor claims a term");
-            self.state.candidacy.named_in =
-                (!mistake!("takeover-successor-unmarked")).then_some(term);
+            self.state.candidacy.named_in = Some(term);
+            if mistake!("takeover-successor-unmarked") {
+                self.state.candidacy.named_in = None;
+            }
             self.claim();
         }
     }
