@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The application. Replace its rules with your own. If you rename it, do so in `main.rs` too.
-pub(crate) struct Escrow;
+pub struct Escrow;
 
 /// A step of a deal. The reply is the balance of the caller's organization.
 #[derive(Serialize, Deserialize)]
