@@ -4,7 +4,7 @@
 //! [`LedgerHost`](host::LedgerHost) executes what the engine decides. The node gives the [`host`]s threads, sockets and disks, and the
 //! simulator gives them simulated ones. The [`server`]s answer the queries of clients that are not ordered.
 //!
-//! Apart from [`receipt`](conclave_protocol::receipt) and [`execution`](conclave_ledger), this crate is internal to Conclave, and changes freely between releases. Programs use
+//! Apart from [`receipt`] and [`execution`], this crate is internal to Conclave, and changes freely between releases. Programs use
 //! `conclave-client-lib`, which has those names too.
 
 #![warn(missing_docs)]

@@ -133,7 +133,7 @@ pub struct Change {
     pub change: KeyChange,
     /// Whether the value is sealed.
     pub protection: Protection,
-    /// The request that made it, for [`Browser::receipt`].
+    /// The request that made it, for [`Browser::fetch_receipt`].
     pub position: RequestPosition,
     /// The ledger's time of its block.
     pub timestamp: Timestamp,

@@ -57,8 +57,7 @@ pub enum TransferTask {
 /// An action that the caller of [`TransferHost`] carries out.
 #[derive(Debug)]
 pub enum TransferOutput {
-    /// Send a message, if the connection has its [feature](TransferMessage::feature). Best effort: if it is lost, the
-    /// transfer asks again.
+    /// Send a message. Best effort: if it is lost, the transfer asks again.
     Send {
         /// The destination.
         to: ReplicaId,

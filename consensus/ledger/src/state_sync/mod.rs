@@ -12,7 +12,7 @@
 //! | `replies`, `reply_checks` | checking and staging the parts that peers send |
 //! | `older_blocks` | [`OlderBlocks`], the blocks below a transferred state |
 //!
-//! An engine decides by its `StateTransferPolicy` when it asks for a state, and the executor installs it by a [`Swap`].
+//! An engine decides by its `StateTransferPolicy` when it asks for a state, and the executor installs it by a [`Swap`](crate::staging::Swap).
 //!
 //! The target is a block whose state root a quorum of CHECKPOINTs certifies (OSDI'99 §4.3, §5.3.2 of the journal
 //! version for fetching by a tree of digests). From the root down, each node of the target's trie fixes the hashes of
@@ -23,7 +23,7 @@
 //! then the rows in the order of their keys (`key_order.rs`).
 //!
 //! Before a transfer begins, the caller updates its own trie to its tables. It executes nothing while the transfer
-//! runs, and writes [`Swap`]'s batches in order.
+//! runs, and writes [`Swap`](crate::staging::Swap)'s batches in order.
 
 mod fetch_lifecycle;
 mod in_flight;

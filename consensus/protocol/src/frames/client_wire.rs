@@ -1,4 +1,4 @@
-//! The frames between clients and replicas. Every result in them is wrapped in an [`Outcome`].
+//! The frames between clients and replicas. Every result in them is wrapped in an [`Outcome`](crate::outcome::Outcome).
 //!
 //! A client sends [`ClientFrame`]s to each replica and receives [`NodeFrame`]s. Only
 //! [`NodeFrame::Replies`] carries proof; everything else is one replica's unproven word.

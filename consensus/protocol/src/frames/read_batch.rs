@@ -7,7 +7,7 @@
 //! | field                    | bytes                                                                       |
 //! |--------------------------|-----------------------------------------------------------------------------|
 //! | [`Question::operations`] | the nine bytes of the tag [`READS`], and a [`ReadBatch`] in canonical encoding |
-//! | [`State::answer`]        | [`Results`] in canonical encoding                                           |
+//! | [`State::answer`](crate::outcome::State::answer)        | [`Results`] in canonical encoding                                           |
 
 use super::read_wire::{Consistency, Question};
 use crate::tagged::{self, READS};

@@ -33,7 +33,7 @@ pub const KEY_NUMBER_STEP_MAX: u32 = 1000;
 /// The highest number of a published key. A thief can publish without end, so the numbers above are left to recipient files.
 pub const PUBLISHED_NUMBER_MAX: u32 = (1 << 31) - 1;
 
-/// The first byte of the key of each generation's row in [`Table::Coordination`]. The number (4, big endian) and the prefix follow.
+/// The first byte of the key of each generation's row in [`Table::Coordination`](crate::table::Table::Coordination). The number (4, big endian) and the prefix follow.
 pub const GENERATION_ROWS: u8 = b'g';
 
 /// An organization's public encryption key. One of its owners signs it.
@@ -202,7 +202,7 @@ impl Generation {
         wire::encode(&(cluster, &self.prefix, self.number))
     }
 
-    /// The key of a generation's row in [`Table::Coordination`].
+    /// The key of a generation's row in [`Table::Coordination`](crate::table::Table::Coordination).
     #[must_use]
     pub fn row_key(prefix: &str, number: u32) -> Vec<u8> {
         [&[GENERATION_ROWS][..], &number.to_be_bytes(), prefix.as_bytes()].concat()
