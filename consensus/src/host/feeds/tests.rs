@@ -188,7 +188,8 @@ fn a_replaced_row_that_was_not_kept_is_marked_and_does_not_end_the_feed() {
     // A block keeps 64 MiB of the rows that it replaces.
     (10..80).for_each(|number| replica.store.put(&format!("k{number}"), vec![0; 1_000_000]));
     replica.open(0, "k79", replica.store.revision().next().0);
-    replica.block([Delete::new(KeyRange::ALL).into(), put("k79")]);
+    let delete = |keys| Call::from(Delete::new(keys));
+    replica.block([delete(KeyRange::prefix("k1")), delete(KeyRange::ALL), put("k79")]);
     let changes = changes_of(replica.reports());
     assert_eq!(changes.iter().map(|it| it.previous_omitted).collect::<Vec<_>>(), [true, false]);
 }

@@ -154,7 +154,9 @@ fn a_query_that_meets_an_omitted_row_is_charged_for_the_rows_that_were_read() {
     // A block keeps 64 MiB of the rows that it replaces.
     (10..75).for_each(|key: u8| store.put(&key.to_string(), vec![7; (1 << 20) - 48]));
     let revision = store.revision();
-    store.call(ADMIN, &Delete::new(KeyRange::ALL).into()).unwrap();
+    let deletes =
+        [KeyRange::prefix("1"), KeyRange::ALL].map(|it| Call::from(Delete::new(it)).encode());
+    store.block(ADMIN, deletes.into());
     let tip = Tip { revision: store.revision(), ..Tip::default() };
     let (query, mut work) = (query(KeyRange::ALL, Some(revision)), ReadWork::up_to(usize::MAX));
     let result = serve((&*store.storage, tip), &query, false, &mut work).unwrap();
