@@ -292,7 +292,7 @@ fn one_seed_has_one_trace() {
 }
 
 /// The kinds that none of these runs has. Tests of their own modules and of real clusters cover them.
-const BEYOND_A_RUN: [&str; 5] = [
+const BEYOND_A_RUN: [&str; 6] = [
     // These belong to histories, whose index no simulated replica builds.
     "Query::Changes",
     "Query::Deleted",
@@ -301,6 +301,8 @@ const BEYOND_A_RUN: [&str; 5] = [
     "Query::Evidence",
     // It needs 256 KiB of changes in a feed.
     "FeedDemand::Acknowledge",
+    // It needs a peer that fetches more than its share of 64 MiB in a second.
+    "TransferMessage::Busy",
 ];
 
 /// The first seeds of a default hunt, most of which are short.
