@@ -22,6 +22,8 @@ const BYTES_MAX: usize = 1023;
 pub(super) const UTF16: &str =
     "the passphrase's file is in UTF-16, as PowerShell 5 writes it; save it as UTF-8";
 
+const NOT_UTF8: &str = "the passphrase's file is not text in UTF-8; save it as UTF-8";
+
 /// The passphrase of each key that this process has opened. A home's other keys have the same one, and are read much later. By
 /// then nobody may be at the terminal, and a pipe cannot be read twice.
 static OPENED: Mutex<BTreeMap<PublicKey, Passphrase>> = Mutex::new(BTreeMap::new());
@@ -54,7 +56,7 @@ impl Passphrase {
     /// As [`Self::read`], for a passphrase that is to be set.
     ///
     /// # Errors
-    /// Also when the file is in UTF-16, since nobody could type its bytes.
+    /// Also when the file is not in UTF-8, since nobody could type its bytes.
     pub fn read_new(path: &Path) -> Result<Self, ConfigError> {
         Self::read(path)?.typable(path)
     }
@@ -103,7 +105,9 @@ impl Passphrase {
 
     /// Fails if it comes from a file in UTF-16. Such bytes still open a key that was encrypted with them.
     fn typable(self, path: &Path) -> Result<Self, ConfigError> {
-        if self.is_utf16() { Err(invalid(path, UTF16)) } else { Ok(self) }
+        let why = if self.is_utf16() { UTF16 } else { NOT_UTF8 };
+        let is_text = str::from_utf8(&self.0).is_ok_and(|text| !text.contains('\0'));
+        if is_text { Ok(self) } else { Err(invalid(path, why)) }
     }
 
     pub(super) fn is_utf16(&self) -> bool {
@@ -157,5 +161,16 @@ mod tests {
         std::fs::write(&file, b"\xff\xfea\0\r\0\n\0").unwrap();
         assert!(Passphrase::read_new(file.path()).unwrap_err().to_string().contains(UTF16));
         assert_eq!(Passphrase::read(file.path()).unwrap().as_bytes(), b"\xff\xfea\0");
+    }
+
+    #[test]
+    fn only_a_file_in_utf8_sets_a_passphrase() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for other in [&b"gr\xfcn\r\n"[..], b"g\0r\0\r\0\n\0"] {
+            std::fs::write(&file, other).unwrap();
+            assert!(Passphrase::read_new(file.path()).unwrap_err().to_string().contains(NOT_UTF8));
+        }
+        std::fs::write(&file, "grün\r\n").unwrap();
+        assert_eq!(Passphrase::read_new(file.path()).unwrap().as_bytes(), "grün".as_bytes());
     }
 }
