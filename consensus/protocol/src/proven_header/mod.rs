@@ -175,8 +175,9 @@ impl Signers {
         attestations: &[(ReplicaId, Signature)],
     ) -> Result<ProvenHeader, AttestationError> {
         let (expected, found) = (self.members.sizes().f_plus_one(), attestations.len());
-        if found != expected && !(mistake!("receipt-with-f-attestations") && found + 1 == expected)
-        {
+        let skips_count =
+            mistake!("receipt-with-f-attestations") && found == self.members.sizes().f();
+        if found != expected && !skips_count {
             return Err(AttestationError::Count { expected, found });
         }
         if attestations.windows(2).any(|pair| pair[0].0 >= pair[1].0) {
