@@ -1,6 +1,7 @@
 //! The gateway through curl: Conclave's own routes, locks by JSON, the Unix socket and the port for probes.
 
 use conclave_config::home::client_config::ClientHome;
+use conclave_protocol::version::ClusterVersion;
 use conclave_tests::shell::Shell;
 use conclave_tests::{Cluster, Running, Setup, binaries, command, http, wait};
 use rustix::process::Signal;
@@ -130,6 +131,16 @@ fn a_lookup_runs_nothing_and_calls_no_outcome_final_that_is_not() {
     cluster.conclave(0, &arguments).exits(2).says(&["2 of 4 replied", "no quorum agrees"]);
     let arguments = ["call", "bank", PAY, "--dry-run", "--timeout", "10s"];
     cluster.conclave(0, &arguments).exits(2).says(&["2 of 4 replied", "a dry run needs more"]);
+}
+
+#[test]
+fn a_lookup_without_a_quorum_has_an_unknown_outcome_in_an_early_cluster_version() {
+    let mut cluster =
+        Cluster::start_with(&Setup { version: ClusterVersion::THIRD, ..Setup::default() });
+    cluster.conclave(0, &["put", "a", "1"]).succeeds();
+    cluster.nodes[2..].iter_mut().for_each(|node| _ = node.stop());
+    let arguments = ["lookup", "bank", "--idempotency-key", "a b", "--timeout", "3s", "-w", "json"];
+    cluster.conclave(0, &arguments).exits(2).says(&[r#""error":"outcome_unknown""#]);
 }
 
 #[test]
