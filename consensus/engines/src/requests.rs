@@ -10,7 +10,7 @@
 //! suspect a correct primary. There are two exceptions. If the ledger has no answer to the request, because execution
 //! refused it or forgot the answer, the request is ordered again: the second execution changes nothing and gives the
 //! client its answer. And if a peer forwards a decided request, it does not know that the request was decided: the
-//! primary orders it again, which ends the peer's wait.
+//! primary orders this *repeat* once a batch has room for it, which ends the peer's wait.
 //!
 //! Small and large requests wait in separate queues (module `taking`), and those of a client that is gone are dropped (`abandoning`).
 //!
@@ -41,7 +41,7 @@ mod turns;
 
 use decided::Decided;
 use flights::Flights;
-use lane::{Key, Lane, QueuedRequest};
+use lane::{Class, Key, Lane, QueuedRequest};
 use restriction::Restriction;
 use share::{Account, Route, SHARE_MIN, Shares};
 use turns::Turns;
@@ -185,6 +185,10 @@ impl RequestQueue {
         if self.decided.get(&digest).is_some_and(|height| height <= executed) {
             reached!("a decided request without an answer is ordered again");
             self.decided.remove(&digest);
+            // The client waits for it now, so it must not wait as a repeat.
+            self.drop_where(request.key().client, |it| {
+                it.class == Class::Repeat && !it.proposed && it.request.digest() == digest
+            });
         }
         self.offer(request, Origin::Direct, clock_ms)
     }
@@ -211,7 +215,8 @@ impl RequestQueue {
                 return Offered::Full;
             }
         }
-        if self.decided.get(&request.digest()).is_some() {
+        let is_decided = self.decided.get(&request.digest()).is_some();
+        if is_decided {
             if drops_late_copy(origin) {
                 reached!("a copy of a decided request does not wait");
                 return Offered::Known;
@@ -231,12 +236,17 @@ impl RequestQueue {
         }
         *lane.items.entry(origin).or_default() += 1;
         lane.arrivals.insert(self.arrivals, (session, number));
-        let size = Size::of(&request);
-        lane.queue(size, origin).push_back((session, number));
+        let class = match Size::of(&request) {
+            _ if is_decided && !mistake!("replays-take-turns") => Class::Repeat,
+            Size::Small => Class::Small,
+            Size::Large => Class::Large,
+        };
+        lane.queue(class, origin).push_back((session, number));
         let arrival = self.arrivals;
         let pending = QueuedRequest {
             request,
             origin,
+            class,
             arrival,
             arrived_ms: clock_ms,
             proposed: false,
@@ -246,7 +256,7 @@ impl RequestQueue {
             sent_ms: 0,
         };
         lane.pending.insert((session, number), pending);
-        self.turns.give(size, client, lane);
+        self.turns.give(class, client, lane);
         set_pending(&mut self.shares, &mut self.full, lane, client);
         Offered::New
     }
@@ -349,9 +359,9 @@ impl RequestQueue {
                     reached!("a request of a batch that was given up waits again");
                     self.unproposed += 1;
                 }
-                let (size, origin) = (pending.size(), pending.origin);
-                lane.queue(size, origin).push_back(key);
-                self.turns.give(size, client, lane);
+                let (class, origin) = (pending.class, pending.origin);
+                lane.queue(class, origin).push_back(key);
+                self.turns.give(class, client, lane);
             }
             set_pending(&mut self.shares, &mut self.full, lane, client);
             self.drop_where(client, |it| {
@@ -391,9 +401,9 @@ impl RequestQueue {
             pending.proposed = false;
             lane.proposed[Route::of(pending.origin) as usize] -= 1;
             self.unproposed += 1;
-            let (size, origin) = (pending.size(), pending.origin);
-            lane.queue(size, origin).push_front((session, number));
-            self.turns.give(size, client, lane);
+            let (class, origin) = (pending.class, pending.origin);
+            lane.queue(class, origin).push_front((session, number));
+            self.turns.give(class, client, lane);
         }
     }
 

@@ -15,9 +15,25 @@ pub(super) const GONE_MAX: usize = 64;
 /// Names a request within its lane.
 pub(super) type Key = (SessionId, RequestNumber);
 
+/// The queue in which a request waits. Its number is an index into arrays that have an element for each class.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Class {
+    /// A new request of that [`Size`].
+    Small,
+    /// The same.
+    Large,
+    /// A request of any size that was decided before, and that a peer has forwarded again.
+    Repeat,
+}
+
+impl Class {
+    pub(super) const ALL: [Self; 3] = [Self::Small, Self::Large, Self::Repeat];
+}
+
 pub(super) struct QueuedRequest {
     pub(super) request: Arc<SignedRequest>,
     pub(super) origin: Origin,
+    pub(super) class: Class,
     pub(super) arrival: u64,
     /// The time of arrival, on the request clock.
     pub(super) arrived_ms: u64,
@@ -46,8 +62,8 @@ pub(super) struct Lane {
     pub(super) pending: BTreeMap<Key, QueuedRequest>,
     /// How many of the pending requests are proposed, for each [`Route`].
     pub(super) proposed: [usize; Route::ALL.len()],
-    /// The requests of each `Size` wait in separate queues, so that a small one need not wait for its client's large ones.
-    pub(super) queues: [Queues; Size::ALL.len()],
+    /// The requests of each class wait in separate queues, so that a small one need not wait for its client's large ones.
+    pub(super) queues: [Queues; Class::ALL.len()],
     /// Pending requests by their order of arrival.
     pub(super) arrivals: BTreeMap<u64, Key>,
     /// When the oldest pending request became the oldest, on the request clock.
@@ -55,14 +71,14 @@ pub(super) struct Lane {
     pub(super) items: BTreeMap<Origin, usize>,
 }
 
-/// The keys of one size that are not yet proposed, in order of arrival. They may name requests that have left.
+/// The keys of one class that are not yet proposed, in order of arrival. They may name requests that have left.
 #[derive(Default)]
 pub(super) struct Queues {
     pub(super) forwarded: VecDeque<Key>,
     pub(super) direct: VecDeque<Key>,
     /// Requests of which peers reminded this replica, at most one for each peer. They go ahead of forwarded requests.
     reminded: VecDeque<(Origin, Key)>,
-    /// The lane's place among the turns of this size, while it has one.
+    /// The lane's place among the turns of this class, while it has one.
     pub(super) turn: Option<u64>,
     direct_next: bool,
 }
@@ -87,9 +103,9 @@ impl Lane {
         }
     }
 
-    /// The queue in which a request of this size and origin waits.
-    pub(super) fn queue(&mut self, size: Size, origin: Origin) -> &mut VecDeque<Key> {
-        let queues = &mut self.queues[size as usize];
+    /// The queue in which a request of this class and origin waits.
+    pub(super) fn queue(&mut self, class: Class, origin: Origin) -> &mut VecDeque<Key> {
+        let queues = &mut self.queues[class as usize];
         match origin {
             Origin::Direct => &mut queues.direct,
             Origin::Forwarded(_) => &mut queues.forwarded,
@@ -104,7 +120,7 @@ impl Lane {
             && !pending.proposed
             && !std::mem::replace(&mut pending.ahead, true)
         {
-            self.queues[pending.size() as usize].forwarded.push_back(key);
+            self.queues[pending.class as usize].forwarded.push_back(key);
         }
     }
 
@@ -114,7 +130,7 @@ impl Lane {
     pub(super) fn remind(&mut self, peer: Origin, key: Key, clock_ms: u64) {
         let Some(known) = self.pending.get(&key) else { return };
         if clock_ms >= known.arrived_ms + FORWARD_AGAIN_MS && !known.proposed {
-            let reminded = &mut self.queues[known.size() as usize].reminded;
+            let reminded = &mut self.queues[known.class as usize].reminded;
             reminded.retain(|(_, key)| waits(&self.pending, key));
             if !reminded.iter().any(|(from, _)| *from == peer) {
                 reached!("a request that a peer reminds of goes ahead");
@@ -134,10 +150,10 @@ impl Lane {
         }
     }
 
-    /// The keys of this size to propose next, in order, and for each whether it comes from the queue of direct requests.
+    /// The keys of this class to propose next, in order, and for each whether it comes from the queue of direct requests.
     /// Removes the keys of requests that have left or are proposed from the front of the queues.
-    pub(super) fn heads(&mut self, size: Size) -> [Option<(Key, bool)>; 2] {
-        let (pending, queues) = (&self.pending, &mut self.queues[size as usize]);
+    pub(super) fn heads(&mut self, class: Class) -> [Option<(Key, bool)>; 2] {
+        let (pending, queues) = (&self.pending, &mut self.queues[class as usize]);
         queues.reminded.retain(|(_, key)| waits(pending, key));
         for queue in [&mut queues.forwarded, &mut queues.direct] {
             while queue.front().is_some_and(|key| !waits(pending, key)) {
@@ -151,8 +167,8 @@ impl Lane {
     }
 
     /// Removes the key that was chosen among those that `heads` returned, because its request is proposed.
-    pub(super) fn consume(&mut self, size: Size, from_direct: bool) {
-        let queues = &mut self.queues[size as usize];
+    pub(super) fn consume(&mut self, class: Class, from_direct: bool) {
+        let queues = &mut self.queues[class as usize];
         if from_direct {
             queues.direct.pop_front();
         } else if queues.reminded.pop_front().is_none() {

@@ -3,12 +3,14 @@
 //! A large request may need several attempts before the timeouts fit it, and small ones must neither share its fate nor
 //! starve it. So the sizes take turns to go first: the small ones after a large request was decided or a leader has failed, and
 //! the large ones after a small request was decided. Only the first request of a batch may exceed the batch's bytes.
+//!
+//! Repeats go last, in the room that new requests leave. A liar could otherwise use up every client's turns with old requests.
 
 use super::RequestQueue;
+use super::lane::Class;
 use super::share::Route;
 use conclave_crypto::{mistake, reached};
 use conclave_protocol::message::SignedRequest;
-use conclave_protocol::size::Size;
 use std::sync::Arc;
 
 /// A batch that is being filled.
@@ -23,20 +25,20 @@ impl RequestQueue {
     /// any may be proposed.
     pub fn take(&mut self, items_max: usize, bytes_max: usize) -> Vec<Arc<SignedRequest>> {
         let mut batch = OpenBatch { requests: Vec::new(), items_max, bytes_left: bytes_max };
-        let sizes: &[Size] = if self.holds_large {
-            &[Size::Small]
+        let classes: &[Class] = if self.holds_large {
+            &[Class::Small]
         } else if self.large_first || mistake!("large-requests-always-first") {
-            &[Size::Large, Size::Small]
+            &[Class::Large, Class::Small, Class::Repeat]
         } else {
-            &[Size::Small, Size::Large]
+            &[Class::Small, Class::Large, Class::Repeat]
         };
-        for size in sizes {
-            self.fill(&mut batch, *size);
+        for class in classes {
+            self.fill(&mut batch, *class);
         }
         batch.requests
     }
 
-    /// Keeps large requests out of batches, or lets them in again.
+    /// Keeps large requests and repeats out of batches, or lets them in again.
     pub(crate) fn hold_large(&mut self, holds: bool) {
         self.holds_large = holds;
     }
@@ -45,17 +47,17 @@ impl RequestQueue {
     pub(crate) fn has_batch(&self) -> bool {
         let mut pending = self.lanes.values().flat_map(|lane| lane.pending.values());
         self.proposable() > 0
-            && (!self.holds_large || pending.any(|it| !it.proposed && it.size() == Size::Small))
+            && (!self.holds_large || pending.any(|it| !it.proposed && it.class == Class::Small))
     }
 
-    fn fill(&mut self, batch: &mut OpenBatch, size: Size) {
+    fn fill(&mut self, batch: &mut OpenBatch, class: Class) {
         let (share, mut passed_over) = (self.share(), Vec::new());
         while batch.requests.len() < batch.items_max
-            && let Some((turn, client)) = self.turns.take(size)
+            && let Some((turn, client)) = self.turns.take(class)
         {
             let Some(lane) = self.lanes.get_mut(&client) else { continue };
-            lane.queues[size as usize].turn = None;
-            let heads = lane.heads(size);
+            lane.queues[class as usize].turn = None;
+            let heads = lane.heads(class);
             let is_within_share = |(key, _): &(_, _)| {
                 let route = lane.pending.get(key).map(|pending| Route::of(pending.origin));
                 route.is_some_and(|route| lane.proposed[route as usize] < share)
@@ -75,17 +77,17 @@ impl RequestQueue {
             pending.proposed = true;
             lane.proposed[Route::of(pending.origin) as usize] += 1;
             self.unproposed -= 1;
-            lane.consume(size, is_direct);
-            if !self.turns.is_empty(size)
+            lane.consume(class, is_direct);
+            if !self.turns.is_empty(class)
                 && lane.pending.len() > lane.proposed.iter().sum::<usize>()
             {
                 reached!("a client's next request waits until others had their turn");
             }
-            self.turns.give(size, client, lane);
+            self.turns.give(class, client, lane);
         }
         for (turn, client) in passed_over {
             if let Some(lane) = self.lanes.get_mut(&client) {
-                self.turns.give_back(size, (turn, client), lane);
+                self.turns.give_back(class, (turn, client), lane);
             }
         }
     }

@@ -55,6 +55,28 @@ fn numbers(taken: &[Arc<SignedRequest>]) -> Vec<u64> {
 }
 
 #[test]
+fn a_replay_is_ordered_only_in_the_room_that_new_requests_leave() {
+    let (mut queue, liar) = (RequestQueue::new(), ReplicaId(3));
+    let old = vec![request(1, 1, 0), request(2, 1, 0)];
+    decide(&mut queue, &old);
+    assert!(queue.offer_forwarded(liar, old, 0));
+    ask(&mut queue, 2, 2..=4);
+    assert_eq!(numbers(&queue.take(2, usize::MAX)), [2, 3]);
+    assert_eq!(numbers(&queue.take(2, usize::MAX)), [4, 1]);
+    assert_eq!(numbers(&queue.take(2, usize::MAX)), [1]);
+}
+
+#[test]
+fn a_replay_gets_a_turn_once_its_client_lacks_the_reply() {
+    let (mut queue, old) = (RequestQueue::new(), request(1, 1, 0));
+    decide(&mut queue, std::slice::from_ref(&old));
+    queue.offer(Arc::clone(&old), Origin::Forwarded(ReplicaId(3)), 0);
+    assert_eq!(queue.offer_unanswered(old, Sequence(1), 0), Offered::New);
+    ask(&mut queue, 2, 2..=4);
+    assert_eq!(numbers(&queue.take(2, usize::MAX)), [1, 2]);
+}
+
+#[test]
 fn clients_are_served_in_turns_however_much_one_of_them_sends() {
     let mut queue = RequestQueue::new();
     for number in 1..=10 {
@@ -288,7 +310,7 @@ fn a_replica_that_never_leads_forgets_decided_requests() {
     }
     let lane = queue.lanes.values().next().expect("client 1 has a lane");
     assert_eq!(lane.pending.len(), 2);
-    let keys = lane.queues[Size::Small as usize].direct.len();
+    let keys = lane.queues[Class::Small as usize].direct.len();
     assert!(keys <= lane::GONE_MAX + 5, "{keys} keys");
     assert_eq!(numbers(&queue.take(9, 1 << 20)), [1, 1_000]);
 }
