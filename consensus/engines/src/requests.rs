@@ -19,7 +19,7 @@
 //! `flights`), a busy client may have only a share of its requests proposed and undecided (`share`).
 
 use conclave_crypto::{mistake, reached};
-use conclave_protocol::message::{RequestKey, SignedRequest};
+use conclave_protocol::message::SignedRequest;
 use conclave_protocol::quorum::Quorums;
 use conclave_protocol::size::Size;
 use conclave_protocol::tagged;
@@ -41,7 +41,7 @@ mod turns;
 
 use decided::Decided;
 use flights::Flights;
-use lane::{Class, Key, Lane, QueuedRequest};
+use lane::{Class, Key, Lane, QueuedRequest, key_of};
 use restriction::Restriction;
 use share::{Account, Route, SHARE_MIN, Shares};
 use turns::Turns;
@@ -198,17 +198,20 @@ impl RequestQueue {
         if !self.admits(&request) {
             return Offered::Refused;
         }
-        let RequestKey { client, session, number } = request.key();
+        let (client, key) = key_of(&request);
         let usage = self.usage.entry(origin).or_default();
         let bytes = request.wire_bytes();
         if let Some(lane) = self.lanes.get_mut(&client) {
-            if let Some(known) = lane.pending.get_mut(&(session, number)) {
+            if let Some(known) = lane.pending.get_mut(&key) {
                 if origin == Origin::Direct {
                     known.abandoned = false;
                 } else {
-                    lane.put_ahead((session, number));
-                    lane.remind(origin, (session, number), clock_ms);
+                    lane.put_ahead(key);
+                    lane.remind(origin, key, clock_ms);
                 }
+                return Offered::Known;
+            }
+            if origin == Origin::Direct && lane.has_rival_opening(&request) {
                 return Offered::Known;
             }
             if lane.items.get(&origin).copied().unwrap_or(0) >= LANE_ITEMS_MAX {
@@ -235,13 +238,13 @@ impl RequestQueue {
             lane.since_ms = clock_ms;
         }
         *lane.items.entry(origin).or_default() += 1;
-        lane.arrivals.insert(self.arrivals, (session, number));
+        lane.arrivals.insert(self.arrivals, key);
         let class = match Size::of(&request) {
             _ if is_decided && !mistake!("replays-take-turns") => Class::Repeat,
             Size::Small => Class::Small,
             Size::Large => Class::Large,
         };
-        lane.queue(class, origin).push_back((session, number));
+        lane.queue(class, origin).push_back(key);
         let arrival = self.arrivals;
         let pending = QueuedRequest {
             request,
@@ -255,7 +258,7 @@ impl RequestQueue {
             forwarded_ms: None,
             sent_ms: 0,
         };
-        lane.pending.insert((session, number), pending);
+        lane.pending.insert(key, pending);
         self.turns.give(class, client, lane);
         set_pending(&mut self.shares, &mut self.full, lane, client);
         Offered::New
@@ -289,7 +292,7 @@ impl RequestQueue {
     ) -> Option<u64> {
         self.decided.insert(request.digest(), height);
         self.large_first = Size::of(request) == Size::Small;
-        let RequestKey { client, session, number } = request.key();
+        let (client, key @ (session, number)) = key_of(request);
         let lane = self.lanes.get_mut(&client)?;
         let oldest = lane.oldest();
         // A salted request speaks only for its own process. Otherwise a primary could replay it to clear the timers of
@@ -303,7 +306,7 @@ impl RequestQueue {
         if session == SessionId(0) {
             gone.clear();
         }
-        gone.push((session, number));
+        gone.push(key);
         for key in gone {
             if let Some(pending) = lane.pending.remove(&key) {
                 release(&mut self.usage, lane, &pending);
@@ -316,7 +319,7 @@ impl RequestQueue {
         if lane.oldest() != oldest {
             lane.since_ms = clock_ms - waited.saturating_sub(timeout_ms);
         }
-        let waited = (oldest == Some((session, number))).then_some(waited);
+        let waited = (oldest == Some(key)).then_some(waited);
         if lane.pending.is_empty() {
             self.turns.withdraw(lane);
             self.lanes.remove(&client);
@@ -380,9 +383,9 @@ impl RequestQueue {
 
     /// Marks a request as proposed, because an undecided batch holds it. It is not proposed again.
     pub(crate) fn mark_proposed(&mut self, request: &SignedRequest) {
-        let RequestKey { client, session, number } = request.key();
+        let (client, key) = key_of(request);
         if let Some(lane) = self.lanes.get_mut(&client)
-            && let Some(pending) = lane.pending.get_mut(&(session, number))
+            && let Some(pending) = lane.pending.get_mut(&key)
             && !pending.proposed
         {
             pending.proposed = true;
@@ -394,15 +397,15 @@ impl RequestQueue {
     /// Makes the requests of a batch that was not decided wait again, ahead of their clients' others.
     pub(crate) fn put_back(&mut self, requests: &[Arc<SignedRequest>]) {
         for request in requests.iter().rev() {
-            let RequestKey { client, session, number } = request.key();
+            let (client, key) = key_of(request);
             let Some(lane) = self.lanes.get_mut(&client) else { continue };
-            let pending = lane.pending.get_mut(&(session, number));
+            let pending = lane.pending.get_mut(&key);
             let Some(pending) = pending.filter(|pending| pending.proposed) else { continue };
             pending.proposed = false;
             lane.proposed[Route::of(pending.origin) as usize] -= 1;
             self.unproposed += 1;
             let (class, origin) = (pending.class, pending.origin);
-            lane.queue(class, origin).push_front((session, number));
+            lane.queue(class, origin).push_front(key);
             self.turns.give(class, client, lane);
         }
     }
@@ -411,7 +414,7 @@ impl RequestQueue {
     /// if it did; only once for each request, and never for a large one.
     pub(crate) fn seen_proposed(&mut self, request: &SignedRequest, now_ms: u64) -> Option<u64> {
         self.mark_proposed(request);
-        let forwarded_ms = self.pending_mut(&request.key())?.forwarded_ms.take()?;
+        let forwarded_ms = self.pending_mut(request)?.forwarded_ms.take()?;
         (Size::of(request) == Size::Small).then(|| now_ms.saturating_sub(forwarded_ms))
     }
 
@@ -445,8 +448,9 @@ impl RequestQueue {
         true
     }
 
-    fn pending_mut(&mut self, key: &RequestKey) -> Option<&mut QueuedRequest> {
-        self.lanes.get_mut(&key.client)?.pending.get_mut(&(key.session, key.number))
+    fn pending_mut(&mut self, request: &SignedRequest) -> Option<&mut QueuedRequest> {
+        let (client, key) = key_of(request);
+        self.lanes.get_mut(&client)?.pending.get_mut(&key)
     }
 }
 

@@ -155,7 +155,6 @@ pub const MARKS: &[Mark] = &[
     rare("no peer proves the block of a fetched state", "Catching up"),
     required("one number with two bodies", "Clients: exactly once"),
     rare("a process inherits a session", "Clients: exactly once"),
-    rare("a client whose OpenSession is overtaken asks for the count", "Clients: exactly once"),
     rare("an heir gets no proof, and opens a session of its own", "Clients: exactly once"),
     required("state transfer is asked for", "Catching up"),
     rare("a primary whose proposal nobody accepts gives up its view", "View change"),

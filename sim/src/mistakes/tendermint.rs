@@ -74,7 +74,7 @@ pub(super) const ALL: &[Mistake] = &[
         &[NEIGHBOURS],
     ),
     mistake(
-        "overtaken-opening-waits",
+        "replayed-opening-displaces-a-new-one",
         "a liar that replays an old OpenSession keeps a new one with the same count from being ordered",
         &["liveness"],
         &[REPLAYED],

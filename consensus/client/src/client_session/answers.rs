@@ -38,12 +38,8 @@ impl ClientSession {
         if replica != from || header.cluster != self.config.cluster {
             return self.misbehaved(from, Misbehaviour::Name);
         }
-        if let SessionPhase::Opening { pending, granted_by, .. } = &mut self.phase {
+        if let SessionPhase::Opening { pending, .. } = &mut self.phase {
             pending.has_reply = true;
-            let own = results.iter().find(|entry| entry.request == pending.request.digest());
-            if own.is_some_and(|entry| !Outcome::is_refusal(&entry.result)) {
-                granted_by.insert(from);
-            }
         }
         let Some(signers) = self.signers(&header, from) else { return };
         let signed = self.config.receipts && self.config.faults.replicas_may_lie();

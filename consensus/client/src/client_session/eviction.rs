@@ -51,14 +51,9 @@ impl ClientSession {
         let reported = &mut self.openings.reported;
         reported.entry(from).and_modify(|it| *it = opened.max(*it)).or_insert(opened);
         reported.retain(|id, _| members.key(*id).is_some());
-        self.openings.newest = self.openings.newest.max(self.newest_reported(|_| true));
-    }
-
-    /// The newest session that f+1 of these members have reported, or 0.
-    pub(super) fn newest_reported(&self, counts: impl Fn(&ReplicaId) -> bool) -> SessionId {
-        let reports = self.openings.reported.iter().filter(|(id, _)| counts(id));
-        let mut sessions = Vec::from_iter(reports.map(|(_, session)| *session));
+        let mut sessions = Vec::from_iter(reported.values().copied());
         sessions.sort_unstable();
-        sessions.into_iter().nth_back(self.members().sizes().f_plus_one() - 1).unwrap_or_default()
+        let newest = sessions.into_iter().nth_back(members.sizes().f_plus_one() - 1);
+        self.openings.newest = self.openings.newest.max(newest.unwrap_or_default());
     }
 }

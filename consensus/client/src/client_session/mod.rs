@@ -27,7 +27,6 @@ mod epochs;
 mod event;
 mod eviction;
 mod handover;
-mod overtaken;
 mod primary_guess;
 mod repliers;
 mod resend_interval;
@@ -61,7 +60,7 @@ use conclave_protocol::types::{Epoch, ReplicaId, SessionId};
 use eviction::Openings;
 use primary_guess::PrimaryGuess;
 use repliers::AnswerSelection;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use tally::Tally;
 use window::Window;
@@ -111,12 +110,7 @@ enum WindowEntry {
 }
 
 enum SessionPhase {
-    Opening {
-        pending: Box<RequestInFlight>,
-        attempts: u32,
-        /// The replicas that say that this attempt has succeeded.
-        granted_by: BTreeSet<ReplicaId>,
-    },
+    Opening { pending: Box<RequestInFlight>, attempts: u32 },
     Open(SessionId),
     Closed(SessionId),
     Failed,

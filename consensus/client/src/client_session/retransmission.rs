@@ -10,7 +10,6 @@ use conclave_protocol::frames::client_wire::ClientFrame;
 use conclave_protocol::message::{Request, RequestBody, SignedRequest};
 use conclave_protocol::size::Size;
 use conclave_protocol::types::{ReplicaId, SessionId};
-use std::collections::BTreeSet;
 
 /// Resends after which a [`Fallback`] is taken for the answer.
 const FALLBACK_RESENDS_MAX: u32 = 3;
@@ -43,8 +42,7 @@ impl ClientSession {
             }
         };
         let pending = self.launch(OPENING, request, Destination::All, now_ms);
-        let (pending, granted_by) = (Box::new(pending), BTreeSet::new());
-        self.phase = SessionPhase::Opening { pending, attempts, granted_by };
+        self.phase = SessionPhase::Opening { pending: Box::new(pending), attempts };
         self.ask_status(now_ms);
     }
 
@@ -135,9 +133,6 @@ impl ClientSession {
         let replicas = self.replicas();
         if !self.window(size).on_timeout(transfer_ms, replicas, now_ms) {
             return;
-        }
-        if let Some(overtaken) = self.overtaken_opening(now_ms) {
-            return self.ask_for_count(&overtaken, now_ms);
         }
         if self.inherits_in_vain(now_ms) {
             return self.give_up_inheriting(now_ms);

@@ -5,7 +5,6 @@
 mod bundling;
 mod epochs;
 mod listening;
-mod overtaken;
 mod primary_guess;
 
 use super::*;

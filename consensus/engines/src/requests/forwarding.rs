@@ -4,7 +4,7 @@
 
 use super::{Offered, Origin, QueuedRequest, RequestQueue};
 use conclave_crypto::reached;
-use conclave_protocol::message::{RequestKey, SignedRequest};
+use conclave_protocol::message::SignedRequest;
 use conclave_protocol::size::{Size, slow_link_ms};
 use conclave_protocol::types::{ReplicaId, Sequence};
 use std::sync::Arc;
@@ -54,14 +54,13 @@ impl RequestQueue {
         now_ms: u64,
         pause_ms: u64,
     ) -> bool {
-        let key = request.key();
         let is_small = Size::of(request) == Size::Small;
         match offered {
             Offered::New => {
-                self.forwarded(&key, now_ms);
+                self.forwarded(request, now_ms);
                 is_small
             }
-            Offered::Known => is_small && self.forward_again(&key, now_ms, pause_ms),
+            Offered::Known => is_small && self.forward_again(request, now_ms, pause_ms),
             Offered::Full | Offered::Refused => false,
         }
     }
@@ -182,16 +181,16 @@ impl RequestQueue {
     }
 
     /// Notes that a request was forwarded at `now_ms`.
-    fn forwarded(&mut self, key: &RequestKey, now_ms: u64) {
-        if let Some(pending) = self.pending_mut(key) {
+    fn forwarded(&mut self, request: &SignedRequest, now_ms: u64) {
+        if let Some(pending) = self.pending_mut(request) {
             pending.forwarded_ms = Some(now_ms);
             pending.sent_ms = now_ms;
         }
     }
 
     /// Whether to forward a request again because its client sent it again: the earlier message may have been lost.
-    fn forward_again(&mut self, key: &RequestKey, now_ms: u64, pause_ms: u64) -> bool {
-        let Some(pending) = self.pending_mut(key) else { return false };
+    fn forward_again(&mut self, request: &SignedRequest, now_ms: u64, pause_ms: u64) -> bool {
+        let Some(pending) = self.pending_mut(request) else { return false };
         let due = pending.origin == Origin::Direct && pending.is_due_again(now_ms, pause_ms);
         if due {
             reached!("a request is forwarded again because its client asks again");

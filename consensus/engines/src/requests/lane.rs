@@ -2,10 +2,10 @@
 
 use super::share::Route;
 use super::{FORWARD_AGAIN_MS, Origin};
-use conclave_crypto::reached;
-use conclave_protocol::message::SignedRequest;
+use conclave_crypto::{mistake, reached};
+use conclave_protocol::message::{RequestKey, SignedRequest};
 use conclave_protocol::size::Size;
-use conclave_protocol::types::{RequestNumber, SessionId};
+use conclave_protocol::types::{ClientId, RequestNumber, SessionId};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -14,6 +14,17 @@ pub(super) const GONE_MAX: usize = 64;
 
 /// Names a request within its lane.
 pub(super) type Key = (SessionId, RequestNumber);
+
+/// The client and the key of a request. All OpenSessions with one count have the same number, so their keys come from their
+/// digests. Otherwise a liar could keep a new one out by replaying an old one.
+pub(super) fn key_of(request: &SignedRequest) -> (ClientId, Key) {
+    let RequestKey { client, session, number } = request.key();
+    if session != SessionId(0) || mistake!("replayed-opening-displaces-a-new-one") {
+        return (client, (session, number));
+    }
+    let bytes = *request.digest().as_bytes().first_chunk().expect("a digest has eight bytes");
+    (client, (session, RequestNumber(u64::from_le_bytes(bytes))))
+}
 
 /// The queue in which a request waits. Its number is an index into arrays that have an element for each class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,6 +99,14 @@ impl Lane {
     pub(super) fn pending_by(&self, route: Route) -> usize {
         let direct = self.items.get(&Origin::Direct).copied().unwrap_or(0);
         if route == Route::Direct { direct } else { self.pending.len() - direct }
+    }
+
+    /// Whether another process of this client waits here to open the same session. Only one of them can get it. If all were
+    /// refused at once, they would all try again at once, until their attempts are used up.
+    pub(super) fn has_rival_opening(&self, request: &SignedRequest) -> bool {
+        let mut openings = self.pending.range(..(SessionId(1), RequestNumber(0)));
+        request.key().session == SessionId(0)
+            && openings.any(|(_, it)| it.origin == Origin::Direct && it.request.key() == request.key())
     }
 
     pub(super) fn oldest(&self) -> Option<Key> {

@@ -76,6 +76,33 @@ fn a_replay_gets_a_turn_once_its_client_lacks_the_reply() {
     assert_eq!(numbers(&queue.take(2, usize::MAX)), [1, 2]);
 }
 
+/// An OpenSession of one client, with the same count each time.
+fn opening(nonce: u8) -> Arc<SignedRequest> {
+    let key = SecretKey::from_seed([1; 32]);
+    let body = RequestBody::OpenSession { opened: 0, close: None, nonce: [nonce; 16] };
+    Arc::new(SignedRequest::sign(&Request { client: key.public(), body }, &key, &Digest::ZERO))
+}
+
+#[test]
+fn a_replayed_opening_neither_keeps_a_new_one_out_nor_removes_it() {
+    let mut queue = RequestQueue::new();
+    queue.offer(opening(1), Origin::Forwarded(ReplicaId(3)), 0);
+    let replay = queue.take(8, usize::MAX);
+    assert_eq!(queue.offer(opening(2), Origin::Direct, 0), Offered::New);
+    assert_eq!(queue.offer(opening(3), Origin::Forwarded(ReplicaId(2)), 0), Offered::New);
+    decide(&mut queue, &replay);
+    assert_eq!(queue.take(8, usize::MAX), [opening(2), opening(3)]);
+}
+
+#[test]
+fn of_processes_that_open_the_same_session_only_one_waits_at_a_time() {
+    let mut queue = RequestQueue::new();
+    let offered = [1, 2].map(|nonce| queue.offer(opening(nonce), Origin::Direct, 0));
+    assert_eq!(offered, [Offered::New, Offered::Known]);
+    decide(&mut queue, &[opening(1)]);
+    assert_eq!(queue.offer(opening(2), Origin::Direct, 0), Offered::New);
+}
+
 #[test]
 fn clients_are_served_in_turns_however_much_one_of_them_sends() {
     let mut queue = RequestQueue::new();
