@@ -37,7 +37,7 @@ fn run(network: &mut PbftCluster, time_ms: u64) -> usize {
 }
 
 #[test]
-fn a_backup_stops_waiting_for_arriving_bytes_once_a_peer_suspects_the_primary() {
+fn a_backup_waits_only_briefly_for_the_bytes_of_one_peer() {
     let mut network = PbftCluster::new(4, 1);
     let timeout_ms = network.genesis.limits.view_change_timeout_ms;
     run(&mut network, 300);
@@ -46,8 +46,7 @@ fn a_backup_stops_waiting_for_arriving_bytes_once_a_peer_suspects_the_primary() 
         !matches!((from, to, message), (0, 2, Message::Commit(_)) | (0, 3, Message::PrePrepare(_)))
     }));
     network.ask_all(1, 1);
-    assert_eq!(run(&mut network, timeout_ms / 2), 1);
-    assert!(run(&mut network, timeout_ms) >= 2, "the client has too few replies");
+    assert!(run(&mut network, timeout_ms * 3 / 4) >= 2, "the client has too few replies");
 }
 
 /// Idle links to all but this replica.

@@ -2,7 +2,7 @@
 //!
 //! Tries: withholds its COMMITs from one backup, its proposals from another, and its replies from the clients. If that second
 //! backup waited for the bytes of a frame that never ends, too few replicas would suspect the primary.
-//! Stopped by: once a peer has suspected the primary, a backup waits for bytes only briefly.
+//! Stopped by: a backup waits for the bytes of a single peer only briefly.
 
 use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use crate::to_client::ToClient;

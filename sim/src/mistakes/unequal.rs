@@ -52,20 +52,8 @@ pub(super) const ALL: &[Mistake] = &[
         &[of(Far)],
     ),
     mistake(
-        "suspected-primary-is-awaited",
-        "a backup waits for the primary's bytes although a peer suspects the primary",
-        &[USES_CAPACITY],
-        &[of(OneReplyShort)],
-    ),
-    mistake(
-        "suspicion-is-forgotten",
-        "a backup waits for the primary's bytes again as soon as no peer suspects the primary",
-        &[USES_CAPACITY],
-        &[of(OneReplyShort)],
-    ),
-    mistake(
-        "one-suspect-ends-patience",
-        "a liar's SUSPECT makes a member on a slow link fetch copies",
+        "link-is-never-slow",
+        "a member fetches copies although the transfers of f+1 peers have been slow",
         &[RETURNS_QUICKLY],
         &[of(FalseAlarm)],
     ),
@@ -100,10 +88,10 @@ pub(super) const ALL: &[Mistake] = &[
         &[of(Drip)],
     ),
     mistake(
-        "endless-bytes-are-awaited",
-        "fetches wait for as long as a liar sends bytes",
-        &[RETURNS_QUICKLY],
-        &[of(Junk)],
+        "one-slow-peer-is-awaited",
+        "fetches wait for half a minute while a liar sends bytes",
+        &[RETURNS_QUICKLY, USES_CAPACITY],
+        &[of(Junk), of(OneReplyShort)],
     ),
     mistake(
         "needed-replica-awaits-bytes",

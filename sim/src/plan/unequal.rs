@@ -86,11 +86,7 @@ fn add_load(plan: &mut Plan, unequal: Unequal, random: &mut Random) {
             if unequal == Unequal::Needed {
                 plan.traitors.push((1, vec!["checkpoint-withholder"]));
             }
-            let seconds = match unequal {
-                Unequal::Junk => 33,
-                Unequal::Needed => 5,
-                _ => 3,
-            };
+            let seconds = if unequal == Unequal::Needed { 5 } else { 3 };
             (plan.heal_at, plan.tick) = (RETURNS + seconds * SECOND, 20_000);
             plan.clients = vec![steady(14, SECOND / 3, 1, 0)];
             plan.faults.push(absence);

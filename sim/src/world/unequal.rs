@@ -44,7 +44,9 @@ impl<E: Simulated> World<E> {
                 self.fabric.limit_link(Some(peer), last, SLOW_BYTES_PER_MS / 4);
             }
             Some(Unequal::Drip) => self.fabric.junk = [(1, JUNK_RATES[0])].into(),
-            Some(Unequal::Junk | Unequal::Needed) => self.fabric.junk = [(1, JUNK_RATES[1])].into(),
+            Some(Unequal::Junk) => self.fabric.junk = [(1, JUNK_RATES[1])].into(),
+            // A correct peer sends slowly too, so the member takes its own link for slow.
+            Some(Unequal::Needed) => self.fabric.junk = [1, 2].map(|id| (id, JUNK_RATES[1])).into(),
             Some(Unequal::Far) => self.fabric.round_trip_ms = 2 * FAR_DELAY / 1000,
             Some(Unequal::OneReplyShort) => self.fabric.junk = [(0, JUNK_RATES[1])].into(),
             Some(Unequal::AbruptRestart) => self.fabric.hands_over = false,
@@ -116,7 +118,7 @@ impl<E: Simulated> World<E> {
                 );
             }
             Some(Unequal::OneReplyShort) => {
-                // The first request waits a timeout for the SUSPECT.
+                // A backup waits half a timeout for the liar's bytes.
                 let (longest_ms, most_ms) = (self.longest_wait_ms(0), self.timeout() * 3 / 2_000);
                 self.expect_at_most(USES_CAPACITY, "the longest wait in ms", longest_ms, most_ms);
             }

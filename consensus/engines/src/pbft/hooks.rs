@@ -61,8 +61,6 @@ impl Hooks for Pbft {
     fn need(&self) -> Need {
         if !self.active || !self.changes.settled() || self.is_primary() {
             Need::View
-        } else if self.is_suspected_by_a_peer() {
-            Need::Reply
         } else {
             Need::Usual
         }

@@ -418,14 +418,6 @@ impl Pbft {
             .collect()
     }
 
-    /// Whether any peer has lately sent a SUSPECT of this view.
-    pub(super) fn is_suspected_by_a_peer(&self) -> bool {
-        self.suspicion
-            .heard
-            .values()
-            .any(|(view, until)| *view == self.view && *until > self.core.now_ms)
-    }
-
     /// The timer of this replica that is expired, if one is.
     pub(super) fn expired_timer(&self) -> Option<Reason> {
         let overdue = self.change_overdue().then_some(Reason::ViewChangeOverdue);

@@ -1,7 +1,7 @@
 //! Decides whether fetches wait for the bytes that are arriving.
 //!
 //! On a slow link they should: the bytes are probably the batch that is missing, and a copy would only delay it. But a liar can
-//! send bytes that never become a batch. So the wait for the next delivery has a bound, which depends on who waits for this replica.
+//! send bytes that never become a batch. So the wait for the next delivery is short, unless the transfers of f+1 peers have been slow.
 
 use super::Timing;
 use crate::downlink::Downlink;
@@ -27,8 +27,6 @@ pub(crate) enum Need {
     Usual,
     /// For its turn to propose. A missed turn would raise everybody's timeout.
     Turn,
-    /// A peer says that requests are overdue. It may lie, or a lying leader keeps clients one reply short.
-    Reply,
     /// For a view change, or for the view that it leads.
     View,
 }
@@ -57,8 +55,6 @@ pub(super) struct Patience {
     slow_peers: BTreeMap<ReplicaId, u64>,
     /// The checkpoint that lacks a quorum while this replica is behind, and since when.
     unstable: Option<(Sequence, u64)>,
-    /// Until when [`Need::Reply`] counts. The peer falls silent once it is served, and the liar would begin again.
-    reply_until_ms: u64,
     /// The longest wait for the next delivery, as of the last tick.
     bound_ms: Option<u64>,
 }
@@ -89,9 +85,6 @@ impl Patience {
         if downlink.is_busy() && !mistake!("fetch-ignores-arriving-bytes") {
             self.busy_until_ms = now_ms + BUSY_LINK_MS;
         }
-        if standing.need == Need::Reply && !mistake!("suspected-primary-is-awaited") {
-            self.reply_until_ms = now_ms + Self::reply_needed_ms();
-        }
         let same = self.unstable.filter(|(height, _)| Some(*height) == standing.unstable);
         self.unstable = same.or(standing.unstable.map(|height| (height, now_ms)));
         let lag = standing.reported.0.saturating_sub(standing.delivered.0);
@@ -100,14 +93,6 @@ impl Patience {
         let slow = downlink.sending_for(base_ms / 4);
         self.slow_peers.extend(slow.map(|peer| (peer, now_ms + SLOW_TRANSFER_MS)));
         self.bound_ms = Some(self.choose_bound_ms(timing, standing));
-    }
-
-    /// How long a [`Need::Reply`] is remembered.
-    fn reply_needed_ms() -> u64 {
-        if mistake!("suspicion-is-forgotten") {
-            return 1;
-        }
-        PATIENCE_MS_MAX
     }
 
     fn choose_bound_ms(
@@ -120,26 +105,21 @@ impl Patience {
         let lacks_checkpoint =
             self.unstable.is_some_and(|(_, since_ms)| now_ms >= since_ms + base_ms)
                 && !mistake!("needed-replica-awaits-bytes");
-        if own.need == Need::Reply && mistake!("one-suspect-ends-patience") {
-            return 0;
-        }
         if own.need == Need::View || lacks_checkpoint {
             return 0;
         }
-        if mistake!("endless-bytes-are-awaited") {
-            return u64::MAX;
+        if own.need == Need::Usual && mistake!("link-is-never-slow") {
+            return base_ms / 2;
         }
-        if self.slow_peers.len() > f {
+        if self.slow_peers.len() > f || mistake!("one-slow-peer-is-awaited") {
             // The link to a correct peer is full, and copies would only add to that.
             PATIENCE_MS_MAX
         } else if own.need == Need::Turn && !self.is_far_behind {
             // The batches of f liars may come before that turn.
             (base_ms / 4 / f.max(1) as u64).clamp(1, PATIENCE_MS_MAX)
-        } else if now_ms < self.reply_until_ms {
+        } else {
             // This is longer than a transfer that does not count as slow.
             (base_ms / 2).min(PATIENCE_MS_MAX)
-        } else {
-            PATIENCE_MS_MAX
         }
     }
 }

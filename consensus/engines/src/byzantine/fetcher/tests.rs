@@ -109,28 +109,24 @@ fn arriving_bytes_delay_a_fetch_only_as_long_as_the_replica_can_afford() {
         change(&mut replica.standing);
         replica.first_asks_at_ms()
     };
-    assert_eq!(first_asks_at_ms(|_| {}), PATIENCE_MS_MAX);
+    assert_eq!(first_asks_at_ms(|_| {}), TIMEOUT_MS / 2);
     assert_eq!(first_asks_at_ms(|it| it.need = Need::Turn), 250);
     assert_eq!(
         first_asks_at_ms(|it| (it.need, it.reported) = (Need::Turn, Sequence(5))),
-        PATIENCE_MS_MAX
-    );
-    assert_eq!(first_asks_at_ms(|it| it.unstable = Some(Sequence(8))), TICK_MS + TIMEOUT_MS);
-    assert_eq!(first_asks_at_ms(|it| it.need = Need::View), TICK_MS);
-    assert_eq!(
-        first_asks_at_ms(|it| (it.need, it.reported) = (Need::Reply, Sequence(5))),
         TIMEOUT_MS / 2
     );
+    assert_eq!(first_asks_at_ms(|it| it.need = Need::View), TICK_MS);
 }
 
 #[test]
-fn a_suspect_does_not_hurry_a_replica_whose_own_link_is_slow() {
-    let mut replica = Replica::new();
-    replica.standing.need = Need::Reply;
-    (0..30).for_each(|_| replica.tick(Some(PEERS[1])));
-    replica.standing.delivered = Sequence(1);
-    let since_ms = replica.now_ms + TICK_MS;
-    assert_eq!(replica.first_asks_at_ms(), since_ms + PATIENCE_MS_MAX);
+fn a_replica_whose_own_link_is_slow_waits_long_unless_the_others_need_its_checkpoint() {
+    for (unstable, wait_ms) in [(None, PATIENCE_MS_MAX), (Some(Sequence(8)), TIMEOUT_MS)] {
+        let mut replica = Replica::new();
+        (0..30).for_each(|_| replica.tick(Some(PEERS[1])));
+        (replica.standing.delivered, replica.standing.unstable) = (Sequence(1), unstable);
+        let since_ms = replica.now_ms + TICK_MS;
+        assert_eq!(replica.first_asks_at_ms(), since_ms + wait_ms);
+    }
 }
 
 #[test]
