@@ -44,7 +44,7 @@ pub use event::{
 pub use handover::Handover;
 pub use primary_guess::{COPIES_MS, Destination};
 pub(crate) use resend_interval::ResendInterval;
-pub use window::RESEND_WAIT_MAX_MS;
+pub use window::resend_wait_max_ms;
 
 use crate::epoch_follower::EpochFollower;
 use conclave_crypto::SigningError;

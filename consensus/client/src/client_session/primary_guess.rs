@@ -4,8 +4,9 @@
 //! view-change timeout (OSDI'99 §4.1). So that one liar cannot draw a client to itself, the client takes a replica for
 //! the primary only when f+1 replicas name it for the same view. One of them is correct, so the cluster reached that
 //! view, and claims about older views are out of date, however many replicas make them. When the supposed primary does
-//! not answer in time, requests go to all replicas until one is completed and f+1 replicas name a primary again. Each
-//! further time that the same replica fails doubles how long the client avoids it.
+//! not answer in time, requests go to all replicas until one is completed and f+1 replicas name a primary again. If they name
+//! the same one, the client avoids it for a timeout and then asks once more, because a view change may have been about to begin. Each
+//! further time that the same replica fails doubles that time.
 //!
 //! A primary that has handed over forwards requests, so nothing fails, but they may go a long way round. So a client whose requests
 //! complete asks again every ten seconds.
@@ -199,10 +200,15 @@ impl PrimaryGuess {
         }
         if self.doubt && !self.progressed {
             self.progressed = true;
-            self.ask_at_ms = now_ms;
-            self.counts_from = (self.token + 1) | OWN_TOKEN;
-            self.claims.clear();
+            self.ask_again_at(now_ms);
         }
+    }
+
+    /// Lets only the replies to a question count that is asked at this time or later.
+    fn ask_again_at(&mut self, at_ms: u64) {
+        self.ask_at_ms = at_ms;
+        self.counts_from = (self.token + 1) | OWN_TOKEN;
+        self.claims.clear();
     }
 
     /// Handles one member's claim on which replica leads.
@@ -234,6 +240,8 @@ impl PrimaryGuess {
         if self.primary() != Some(newest.2) {
             self.doubts = 0;
             self.all_until_ms = 0;
+        } else if self.doubt && self.asked_ms < self.all_until_ms {
+            return self.ask_again_at(self.all_until_ms);
         }
         self.believed = Some(newest);
         self.doubt = false;

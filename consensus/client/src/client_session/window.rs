@@ -14,10 +14,20 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// The wait between two resends of a small request grows to this, or to four view-change timeouts if that is longer.
 /// At this pace the 256 sessions of a key stay far within its abuse budget.
-pub const RESEND_WAIT_MAX_MS: u64 = 4_000;
+const RESEND_WAIT_MAX_MS: u64 = 4_000;
 
 /// A large request may wait this many times as long: 1 MiB takes half a minute from a leader with 1 Mbit/s.
 const LARGE_WAIT_FACTOR: u64 = 16;
+
+/// The longest wait between two resends of a request of this size, in a cluster with this view-change timeout.
+#[must_use]
+pub fn resend_wait_max_ms(size: Size, timeout_ms: u64) -> u64 {
+    let small_ms = timeout_ms.saturating_mul(4).max(RESEND_WAIT_MAX_MS);
+    match size {
+        Size::Small => small_ms,
+        Size::Large => small_ms.saturating_mul(LARGE_WAIT_FACTOR),
+    }
+}
 
 /// Memory: an entry for each request in flight, and one for each millisecond of the last timeout.
 pub(super) struct Window {
@@ -198,11 +208,7 @@ impl Window {
     /// The wait before the next resend: half the view-change timeout, or twice the time that replies take if that is
     /// longer, doubled with each resend.
     pub(super) fn wait_ms(&self, resends: u32, replicas: usize) -> u64 {
-        let small_ms = self.timeout_ms().saturating_mul(4).max(RESEND_WAIT_MAX_MS);
-        let most_ms = match self.size {
-            Size::Small => small_ms,
-            Size::Large => small_ms.saturating_mul(LARGE_WAIT_FACTOR),
-        };
+        let most_ms = resend_wait_max_ms(self.size, self.timeout_ms());
         let least_ms = (self.timeout_ms() / 2).max(1) + self.unmeasured_ms(replicas);
         self.response_time.timeout_ms(least_ms, resends, most_ms)
     }

@@ -1,6 +1,6 @@
 //! Tests which of many claims about the primary wins, in any order.
 
-use super::super::primary_guess::PrimaryGuess;
+use super::super::primary_guess::{Destination, PrimaryGuess};
 use super::super::{ClientSession, Event, SessionState};
 use super::{Cluster, TIMEOUT_MS, begin, node_status, status};
 use conclave_protocol::frames::client_wire::ClientFrame;
@@ -35,7 +35,6 @@ fn late_claims_of_f_plus_one_replicas_do_not_bring_an_older_primary_back() {
 /// On a slow link every answer may come after the next question.
 #[test]
 fn late_answers_end_the_doubt_in_a_primary_that_works_again() {
-    use super::super::primary_guess::Destination;
     let primary = ReplicaId(0);
     let mut guess = PrimaryGuess::new(TIMEOUT_MS);
     let answer = |guess: &mut PrimaryGuess, token| {
@@ -54,6 +53,26 @@ fn late_answers_end_the_doubt_in_a_primary_that_works_again() {
     assert!(guess.ask(1_100 + TIMEOUT_MS).is_some());
     answer(&mut guess, late);
     assert_eq!(guess.destination(9_000), Destination::One(primary));
+}
+
+#[test]
+fn an_answer_from_just_before_a_view_change_does_not_bring_a_stopped_primary_back() {
+    let mut guess = PrimaryGuess::new(TIMEOUT_MS);
+    let ask = |guess: &mut PrimaryGuess, now_ms, view: u16| {
+        let (token, status) =
+            (guess.ask(now_ms).unwrap(), node_status(Epoch(0), view.into(), ReplicaId(view)));
+        [2, 3].into_iter().for_each(|it| guess.claimed(ReplicaId(it), token, &status, 2));
+    };
+    ask(&mut guess, 0, 0);
+    // The primary stops, and a reply that was under way completes a request.
+    guess.on_timeout(ReplicaId(0), 1_000);
+    guess.progressed(1_005);
+    ask(&mut guess, 1_005, 0);
+    let later_ms = 1_000 + TIMEOUT_MS;
+    assert_eq!(guess.ask(later_ms - 1), None);
+    assert_eq!(guess.destination(later_ms), Destination::All);
+    ask(&mut guess, later_ms, 1);
+    assert_eq!(guess.destination(later_ms), Destination::One(ReplicaId(1)));
 }
 
 /// All processes of a home share one abuse budget, and each question takes from it.
