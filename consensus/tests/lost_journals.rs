@@ -4,14 +4,18 @@ use crate::common::cluster::{Cluster, Clustered, PbftCluster};
 use crate::common::fixture::replica_key;
 use conclave_crypto::digest::digest;
 use conclave_engines::byzantine::unused_nonce_record;
-use conclave_engines::engine::{Engine as _, Record};
+use conclave_engines::engine::{Engine as _, Input, Record};
+use conclave_engines::links::Links;
 use conclave_engines::lost_journals::{EchoOrder, EchoRefusal, EchoState};
 use conclave_engines::pbft::message::Message;
 use conclave_engines::tendermint::Tendermint;
 use conclave_engines::tendermint::message::Message as RoundMessage;
+use conclave_protocol::in_flight::Payload;
 use conclave_protocol::kind;
 use conclave_protocol::statements::certificate::{Statement, Vote};
 use conclave_protocol::types::{Epoch, ReplicaId, Sequence, View};
+use std::cell::RefCell;
+use std::rc::Rc;
 
 fn order<E: Clustered>(
     cluster: &mut Cluster<E>,
@@ -182,6 +186,57 @@ fn an_opening_does_not_help_a_liar_to_lead_a_survivor_into_a_far_round() {
     order(&mut cluster, 2, &[2, 3]).expect("the list is right");
     cluster.run_until("the survivor follows the opening", |it| it.engine(0).status().view > 0);
     assert_eq!(cluster.engine(0).status().view, 66);
+}
+
+struct AllConnected;
+
+impl Links for AllConnected {
+    fn is_connected(&self, _: ReplicaId) -> bool {
+        true
+    }
+
+    fn is_in_flight(&self, _: ReplicaId, _: &Payload) -> bool {
+        false
+    }
+}
+
+#[test]
+fn an_opening_lies_above_the_views_that_hand_overs_may_have_reached() {
+    let (mut cluster, lost) = (PbftCluster::new(7, 1), [1, 2, 5, 6]);
+    cluster.run_ms(200);
+    [5, 6].into_iter().for_each(|id| cluster.kill(id));
+    // The survivors hear no VIEW-CHANGE, and stay in view 0.
+    let forge = cluster.forge();
+    cluster.filter = Some(Box::new(|_, _, to, _| (1..3).contains(&to)));
+    let lie = |by, view| Message::ViewChange(forge.view_change(by, view, None, Vec::new()));
+    let own = Rc::new(RefCell::new(Vec::new()));
+    let seen = Rc::clone(&own);
+    cluster.watcher = Some(Box::new(move |_, from, _, message| {
+        if let (2, Message::ViewChange(change)) = (from, message) {
+            seen.borrow_mut().push(change.value().view.0);
+        }
+    }));
+    for from in [0, 3] {
+        cluster.send(from, 1, &Message::Suspect { epoch: Epoch(0), view: View(0) });
+    }
+    [5, 6].into_iter().for_each(|by| cluster.send(by, 1, &lie(by, 1)));
+    cluster.run_until("1 leaves view 0", |it| it.engine(1).status().view == 1);
+    // It leads view 1, and hands over alone. Replica 2 follows it and the two liars.
+    cluster.nodes.get_mut(&1).expect("it runs").replica.host.observe_links(&AllConnected);
+    cluster.input(1, Input::TransferLeadership);
+    [5, 6].into_iter().for_each(|by| cluster.send(by, 2, &lie(by, 2)));
+    cluster.run_until("2 asks for view 2", |_| own.borrow().contains(&2));
+
+    (0..5).for_each(|id| cluster.kill(id));
+    cluster.run_ms(200);
+    own.borrow_mut().clear();
+    cluster.filter = None;
+    cluster.wipe(2, 1);
+    [0, 2, 3, 4].into_iter().for_each(|id| cluster.start(id));
+    cluster.run_ms(5_000);
+    order(&mut cluster, 2, &lost).expect("the list is right");
+    cluster.run_until("2 opens", |_| !own.borrow().is_empty());
+    assert_eq!(own.borrow()[0], 9, "a second VIEW-CHANGE for view 2 would be evidence against it");
 }
 
 #[test]

@@ -11,7 +11,7 @@ use crate::byzantine::{highest_credible, unanimous};
 use crate::engine::To;
 use conclave_crypto::{mistake, reached};
 use conclave_protocol::kind;
-use conclave_protocol::statements::prepared::PreparedCertificate;
+use conclave_protocol::statements::prepared::{PreparedCertificate, primary};
 use conclave_protocol::statements::view_change::{Sealed, ViewChange};
 use conclave_protocol::types::{ReplicaId, Sequence, View};
 use std::collections::BTreeMap;
@@ -51,7 +51,8 @@ impl Pbft {
         }
         let views = survivors.iter().map(|id| self.view_of(*id).max(self.view));
         let highest = highest_credible(views, LEAD_MAX)?;
-        let view = (rules::lowest_opening(highest)?..u64::MAX)
+        let is_led_by_survivor = |view| survivors.contains(&primary(&self.core.membership, view));
+        let view = (rules::highest_forgotten(highest, is_led_by_survivor)?.next().0..u64::MAX)
             .map(View)
             .find(|it| self.leads(*it) || mistake!("opening-in-any-view"))?;
         reached!("an empty VIEW-CHANGE opens the echo");

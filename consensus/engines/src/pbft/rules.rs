@@ -114,13 +114,6 @@ impl Pbft {
         self.decided_through >= self.core.high() && !mistake!("full-window-blamed-on-primary")
     }
 
-    /// Whether the request clock counts a tick. It does whenever the view can order requests, even while decided
-    /// batches wait for the ledger.
-    pub(super) fn request_clock_runs(&self, can_order: bool) -> bool {
-        can_order
-            && (self.decided_through == self.core.delivered || !mistake!("request-clock-stands"))
-    }
-
     /// The highest slot with a prepared certificate. Certificates of earlier views count, since their COMMITs may have
     /// decided elsewhere.
     pub(super) fn highest_prepared(&self) -> Option<Sequence> {
@@ -181,13 +174,17 @@ pub(super) fn is_helped_out(behind: bool) -> bool {
     behind && !mistake!("laggards-get-no-new-view")
 }
 
-/// The lowest view for an opening, if the survivors have reached `highest`. Leaving a view takes a quorum, so this replica
-/// was at most one view ahead of all of them.
-pub(super) fn lowest_opening(highest: View) -> Option<u64> {
+/// The highest view that a lost replica may have asked for, if the survivors have reached `highest`. Leaving a view takes a quorum,
+/// so it got only one view further by that way. But a primary hands over alone, and the next replica may follow it and f liars.
+/// That goes on until a view has a survivor as its primary.
+pub(super) fn highest_forgotten(
+    highest: View,
+    is_led_by_survivor: impl Fn(View) -> bool,
+) -> Option<View> {
     if mistake!("opening-too-low") {
-        return highest.0.checked_add(1);
+        return Some(highest);
     }
-    highest.0.checked_add(2)
+    (highest.0.checked_add(1)?..u64::MAX).map(View).find(|it| is_led_by_survivor(*it))
 }
 
 /// The survivors' VIEW-CHANGEs whose certificates an echo repeats: all of them.
