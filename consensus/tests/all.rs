@@ -16,6 +16,7 @@ mod pbft_epochs;
 mod pbft_evidence;
 mod pbft_golden;
 mod pbft_guards;
+mod pbft_hand_over;
 mod pbft_left_behind;
 mod pbft_members;
 mod pbft_normal;

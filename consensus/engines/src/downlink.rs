@@ -4,7 +4,6 @@
 //! its own.
 
 use crate::links::Links;
-use conclave_crypto::mistake;
 use conclave_protocol::types::ReplicaId;
 use std::collections::BTreeMap;
 
@@ -17,6 +16,11 @@ const CREDIT_MS_MAX: u64 = 1_000;
 
 /// Of a pause within a transfer only this much counts, so that a paused sender does not look like a slow link.
 const GAP_MS_MAX: u64 = 100;
+
+/// The time that so many bytes take at the minimum rate.
+pub(crate) fn longest_transfer_ms(bytes: usize) -> u64 {
+    bytes as u64 / BYTES_PER_MS_MIN
+}
 
 /// The transfers that arrive at one replica.
 #[derive(Debug, Default)]
@@ -59,7 +63,7 @@ impl Downlink {
     pub(crate) fn tick(&mut self, step_ms: u64) {
         for transfer in self.transfers.values_mut() {
             let rest = transfer.credit_bytes.checked_sub(step_ms * BYTES_PER_MS_MIN);
-            transfer.is_sending = rest.is_some() || mistake!("dripped-bytes-buy-time");
+            transfer.is_sending = rest.is_some();
             transfer.credit_bytes = rest.unwrap_or(transfer.credit_bytes);
             transfer.gap_ms += step_ms;
         }

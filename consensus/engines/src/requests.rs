@@ -280,20 +280,19 @@ impl RequestQueue {
     }
 
     /// Removes a request that was decided in the batch of this height, and those whose answers its client acknowledges
-    /// with it. Returns for how long the request was its client's oldest, if it was. Any part of this time beyond
-    /// `timeout_ms` also counts for the client's next oldest request: a primary may let a client wait long once, but
-    /// not again and again.
+    /// with it. Any part of the client's wait beyond `timeout_ms` also counts for its next oldest request: a primary may let a
+    /// client wait long once, but not again and again.
     pub fn decided(
         &mut self,
         request: &SignedRequest,
         height: Sequence,
         clock_ms: u64,
         timeout_ms: u64,
-    ) -> Option<u64> {
+    ) {
         self.decided.insert(request.digest(), height);
         self.large_first = Size::of(request) == Size::Small;
         let (client, key @ (session, number)) = key_of(request);
-        let lane = self.lanes.get_mut(&client)?;
+        let Some(lane) = self.lanes.get_mut(&client) else { return };
         let oldest = lane.oldest();
         // A salted request speaks only for its own process. Otherwise a primary could replay it to clear the timers of
         // another process's requests.
@@ -319,12 +318,10 @@ impl RequestQueue {
         if lane.oldest() != oldest {
             lane.since_ms = clock_ms - waited.saturating_sub(timeout_ms);
         }
-        let waited = (oldest == Some(key)).then_some(waited);
         if lane.pending.is_empty() {
             self.turns.withdraw(lane);
             self.lanes.remove(&client);
         }
-        waited
     }
 
     /// Since when the client that has waited longest waits: the time at which its oldest request became its oldest.

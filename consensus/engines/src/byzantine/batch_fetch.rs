@@ -58,11 +58,6 @@ impl<E: Hooks> Core<E> {
         }
     }
 
-    /// Whether a batch of this peer is arriving.
-    pub(crate) fn is_sending(&self, peer: ReplicaId) -> bool {
-        self.fetcher.is_sending(peer)
-    }
-
     pub(super) fn on_fetch_batch(
         engine: &mut E,
         from: ReplicaId,

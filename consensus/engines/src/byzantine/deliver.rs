@@ -136,12 +136,7 @@ impl<E: Hooks> Core<E> {
         let sequence = committed.sequence;
         let (clock, timeout) = (engine.request_clock(), engine.core().learned_timeout_ms());
         for request in &committed.batch.requests {
-            let waited = engine.core_mut().queue.decided(request, sequence, clock, timeout);
-            if let Some(waited_ms) = waited {
-                let core = engine.core_mut();
-                core.timeout.on_decided(waited_ms, core.base_timeout_ms());
-                engine.on_request_decided(waited_ms);
-            }
+            engine.core_mut().queue.decided(request, sequence, clock, timeout);
         }
         let after = engine.execution_waits_for();
         let core = engine.core_mut();

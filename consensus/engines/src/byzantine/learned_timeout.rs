@@ -1,4 +1,7 @@
-//! The time that a leader gets for a batch. It grows until the largest request fits, but liars alone cannot raise it.
+//! The time that a leader gets for a batch. It doubles until a correct leader succeeds, but liars alone cannot raise it.
+//!
+//! This is the last resort. A leader that sends a large request [earns](Core::earns_time) the time for it, but a slow disk sends no
+//! bytes, and a link may be slower than the minimum rate.
 //!
 //! OSDI'99 §4.5.2 doubles the timeout with each view change, without a limit, and its argument for liveness needs that. But then
 //! ten crashed primaries in a row would cost 17 minutes, and f liars could make every later failure expensive. So a replica
@@ -7,8 +10,7 @@
 //!
 //! An outage doubles it too, and should not slow down the next failover. So once nothing has waited long for a while, the timeout
 //! falls to what was needed meanwhile. After a slow transfer it does not, because small requests would then reset it before each new
-//! attempt at a large one: it only halves, after a long time in which no further leader has failed. Arriving bytes cannot take its
-//! place, because a liar can send them for ever.
+//! attempt at a large one: it only halves, after a long time in which no further leader has failed.
 
 use super::{Core, Hooks};
 use conclave_crypto::{mistake, reached};
@@ -56,9 +58,7 @@ impl<E: Hooks> Core<E> {
         // The request clock is paused during a view change.
         let stalled_ms = now_ms - core.timeout.idle_ms.max(core.delivered_ms);
         let oldest_ms = core.queue.oldest_arrival_ms().map_or(0, |it| clock_ms.saturating_sub(it));
-        if core.timeout.on_wait(stalled_ms.max(oldest_ms), base_ms, now_ms) {
-            engine.on_recovered();
-        }
+        core.timeout.on_wait(stalled_ms.max(oldest_ms), base_ms, now_ms);
     }
 }
 
@@ -88,13 +88,6 @@ impl LearnedTimeout {
         }
     }
 
-    /// Notes that a request was decided after this time.
-    pub(super) fn on_decided(&mut self, waited_ms: u64, base_ms: u64) {
-        if mistake!("quick-decision-lowers-timeout") && waited_ms <= self.get(base_ms) {
-            *self = Self::default();
-        }
-    }
-
     /// Forgets old failures, and halves the timeout if it has not been needed for long.
     pub(super) fn tick(&mut self, base_ms: u64, now_ms: u64) {
         if now_ms - self.calm_since_ms >= self.get(base_ms).saturating_mul(CALM_TIMEOUTS) {
@@ -104,8 +97,8 @@ impl LearnedTimeout {
         }
     }
 
-    /// Notes the longest present wait. Returns whether a disturbance is over, and lowers the timeout then.
-    fn on_wait(&mut self, wait_ms: u64, base_ms: u64, now_ms: u64) -> bool {
+    /// Notes the longest present wait. Lowers the timeout if a disturbance is over.
+    fn on_wait(&mut self, wait_ms: u64, base_ms: u64, now_ms: u64) {
         let timeout_ms = self.get(base_ms);
         self.last_slow_ms.take_if(|it| now_ms - *it >= timeout_ms.saturating_mul(CALM_TIMEOUTS));
         self.longest_wait_ms = self.longest_wait_ms.max(wait_ms);
@@ -121,7 +114,6 @@ impl LearnedTimeout {
         if is_over || !is_quick {
             (self.quick_since_ms, self.longest_wait_ms) = (now_ms, 0);
         }
-        is_over
     }
 
     fn is_disconnected(&self, leader: ReplicaId) -> bool {
@@ -166,7 +158,8 @@ mod tests {
             [(0, None, 1_000), (1_200, None, 4_000), (9_000, None, 32_000), (0, Some(0), 32_000)]
         {
             let mut timeout = LearnedTimeout { last_slow_ms, ..after((0..7).cycle().take(15)) };
-            assert!(!timeout.on_wait(wait_ms, BASE_MS, 9_999));
+            timeout.on_wait(wait_ms, BASE_MS, 9_999);
+            assert_eq!(timeout.get(BASE_MS), 32_000);
             timeout.on_wait(0, BASE_MS, 10_000);
             assert_eq!(timeout.get(BASE_MS), expected_ms, "after a wait of {wait_ms} ms");
         }

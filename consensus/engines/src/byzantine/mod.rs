@@ -12,7 +12,7 @@
 //! | `dispute`                 | CHECKPOINTs of f+1 voters that differ from the own ledger                       |
 //! | `catch_up`, `batch_fetch` | STATUS, what replicas that are behind are sent and ask for                      |
 //! | `fetcher`                 | whom they ask and when; how long arriving bytes delay that                      |
-//! | `learned_timeout`         | the time that a leader gets, which grows on slow links                          |
+//! | `learned_timeout`         | the time that a leader gets, and how it doubles                                 |
 //! | `early`                   | votes that cannot be counted yet                                                |
 //! | `left_behind`             | a state in place of blocks that the peers have pruned                           |
 //! | `epoch`                   | how an epoch ends and the next begins; Rejoin                                   |
@@ -60,6 +60,7 @@ use self::learned_timeout::LearnedTimeout;
 use self::message::{Decided, ProgressReport, SharedMessage};
 use self::probe::Probe;
 use self::switch::Switching;
+use crate::downlink::longest_transfer_ms;
 use crate::early_checkpoints::Marks;
 use crate::engine::{After, DecodeContext, Effect, Engine, JournalKey, Record, Reject, To};
 use crate::links::Links;
@@ -68,8 +69,8 @@ use crate::requests::{Pace, RequestQueue};
 use crate::round_trips::RoundTrips;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
-use conclave_crypto::mistake;
 use conclave_crypto::signature::{Signable, Signed};
+use conclave_crypto::{mistake, reached};
 use conclave_protocol::configuration::Configuration;
 use conclave_protocol::decision::Committed;
 use conclave_protocol::epoch_ends::EpochEnds;
@@ -163,12 +164,6 @@ pub(crate) trait Hooks: Engine<Message: From<SharedMessage>> + Sized {
         false
     }
 
-    /// A client's oldest request was decided after this time on the request clock.
-    fn on_request_decided(&mut self, _waited_ms: u64) {}
-
-    /// Nothing has waited long for a while, so the engine's own factors of the timeout are no longer needed.
-    fn on_recovered(&mut self) {}
-
     /// A batch was handed to the ledger.
     fn on_delivered(&mut self, committed: Committed);
 
@@ -250,6 +245,8 @@ pub(crate) struct Core<E: Hooks> {
     round_trips: RoundTrips,
     /// The voters that have closed their connections in order to stop.
     pub(crate) stopped: BTreeSet<ReplicaId>,
+    /// Whether a batch or a large request of this replica is in flight to a voter.
+    is_sending: bool,
     timeout: LearnedTimeout,
     early: BTreeMap<ReplicaId, Early<E::Message>>,
     epochs: Epochs,
@@ -353,9 +350,25 @@ impl<E: Hooks> Core<E> {
         Some(self.learned_timeout_ms()).filter(|it| *it > self.base_timeout_ms())
     }
 
-    /// The time that this leader gets for a batch, before the engine's own factors.
+    /// The time that this leader gets for a batch, beside the time that its bytes [earn](Self::earns_time).
     pub(crate) fn leader_timeout_ms(&self, leader: ReplicaId) -> u64 {
         self.timeout.of_leader(leader, self.base_timeout_ms())
+    }
+
+    /// Whether this leader has earned the last tick, after `earned_ms` before it. Its bytes earn time while they arrive, up to
+    /// the time that the largest waiting request takes at the minimum rate. `known_bytes` is the size of a batch that it has to send.
+    pub(crate) fn earns_time(&self, leader: ReplicaId, earned_ms: u64, known_bytes: usize) -> bool {
+        let is_sending =
+            if leader == self.id { self.is_sending } else { self.fetcher.is_sending(leader) };
+        let is_owed =
+            || earned_ms < longest_transfer_ms(self.queue.largest_bytes().max(known_bytes));
+        let earns = is_sending
+            && (is_owed() || mistake!("any-bytes-earn-time"))
+            && !mistake!("bytes-earn-no-time");
+        if earns {
+            reached!("a leader gets more time for a large request");
+        }
+        earns
     }
 
     /// Notes that this leader has let its timeout expire, and that its view or round is given up.
@@ -369,6 +382,7 @@ impl<E: Hooks> Core<E> {
         let others = || self.membership.ids().filter(|id| *id != self.id);
         self.fetcher.observe(links, others());
         self.round_trips.observe(links, others());
+        self.is_sending = others().any(|id| links.has_in_flight(id));
         self.timeout.disconnected = others().filter(|id| !links.is_connected(*id)).collect();
         let disconnected = self.timeout.disconnected.iter().copied();
         self.stopped = disconnected.filter(|id| links.has_stopped(*id)).collect();
@@ -400,14 +414,15 @@ impl<E: Hooks> Core<E> {
     }
 
     /// Whether a batch's timestamp is near this replica's clock. Safety never depends on clocks: the check keeps a
-    /// proposer from running the ledger's time ahead. A batch may also be as old as the present timeout, since one that
-    /// takes longer than the window to arrive would otherwise be refused for ever.
+    /// proposer from running the ledger's time ahead. A batch may also be as old as the timeout and the transfer of its largest
+    /// request, since one that takes longer than the window to arrive would otherwise be refused for ever.
     pub(crate) fn is_timely(&self, batch: &Batch, timeout_ms: u64) -> bool {
         let window_ms = self.limits.clock_window_ms;
         if mistake!("slow-batch-refused") && self.wall > batch.timestamp.plus(window_ms) {
             return false;
         }
-        let age_max_ms = window_ms.max(timeout_ms);
+        let largest = batch.requests.iter().map(|it| it.wire_bytes()).max().unwrap_or(0);
+        let age_max_ms = window_ms.max(timeout_ms.saturating_add(longest_transfer_ms(largest)));
         batch.timestamp <= self.wall.plus(window_ms)
             && self.wall <= batch.timestamp.plus(age_max_ms)
     }

@@ -185,6 +185,7 @@ impl<E: Hooks> Core<E> {
             fetcher: Default::default(),
             round_trips: Default::default(),
             stopped: Default::default(),
+            is_sending: false,
             timeout: LearnedTimeout::default(),
             early: BTreeMap::new(),
             epochs: Epochs::default(),

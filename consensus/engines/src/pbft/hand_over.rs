@@ -1,6 +1,6 @@
 //! A primary that hands over: before it stops, by its operator's order, or because it is far.
 //!
-//! It stops proposing, lets its batches in flight be decided, and sends its VIEW-CHANGE. Backups of every release take that for its
+//! It stops proposing, lets its batches in flight be decided, and sends its VIEW-CHANGE. Backups take that for its
 //! SUSPECT, and join. Only a primary may leave a view alone, since the view cannot go on without it. Its VIEW-CHANGE is journaled, so
 //! even if all replicas stop halfway, none is left alone in the next view.
 //!
@@ -15,7 +15,7 @@ use conclave_protocol::engine_status::Reason;
 use conclave_protocol::statements::prepared::primary;
 use conclave_protocol::types::{ReplicaId, View};
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// A primary waits for its batches in flight for at most the timeout divided by this.
 const DRAIN_DIVISOR: u64 = 8;
@@ -32,8 +32,6 @@ pub(super) struct HandOver {
     pub(super) began_in: Option<View>,
     /// For each member whose nomination has skipped turns, this replica included: from when on another one may.
     skips_from_ms: BTreeMap<ReplicaId, u64>,
-    /// The stopped members whose stop the others may have missed or forgotten, because no quorum has stayed connected since.
-    unwitnessed: BTreeSet<ReplicaId>,
 }
 
 impl Pbft {
@@ -124,22 +122,9 @@ impl Pbft {
             && core.reported_height() <= core.delivered.plus(BODIES_AHEAD)
     }
 
-    /// Notes the stops that the others may have missed. If this replica acted on one when they return, it might leave the view alone.
-    pub(super) fn observe_stops(&mut self) {
-        let stopped = &self.core.stopped;
-        if self.core.reaches_quorum() {
-            let stays = |it: &_| stopped.contains(it) && !mistake!("unwitnessed-stop-counts");
-            self.hand_over.unwitnessed.retain(stays);
-        } else {
-            self.hand_over.unwitnessed.clone_from(stopped);
-        }
-    }
-
-    /// Whether the primary has stopped before it has handed over, and a quorum has stayed connected since.
+    /// Whether the primary has stopped before it has handed over.
     pub(super) fn has_primary_stopped(&self) -> bool {
-        self.core.stopped.contains(&self.primary())
-            && !self.hand_over.unwitnessed.contains(&self.primary())
-            && !mistake!("stopped-primary-awaited")
+        self.core.stopped.contains(&self.primary()) && !mistake!("stopped-primary-awaited")
     }
 
     /// Whether a hand-over has come to a successor that is not connected. It goes round only once.

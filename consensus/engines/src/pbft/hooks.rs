@@ -96,17 +96,9 @@ impl Hooks for Pbft {
         true
     }
 
-    fn on_request_decided(&mut self, waited_ms: u64) {
-        self.reset_timeout(waited_ms);
-    }
-
-    fn on_recovered(&mut self) {
-        self.suspicion.timeout_factor = 1;
-    }
-
     fn on_delivered(&mut self, Committed { sequence, batch, proof, .. }: Committed) {
         if !batch.requests.is_empty() {
-            self.on_progress();
+            self.moved();
         }
         if self.log.get(&sequence).is_some_and(|it| it.journaled == Some(batch.digest())) {
             self.core.persist_lazily(record::mark(sequence), proof);
@@ -145,7 +137,6 @@ impl Hooks for Pbft {
             let limits = &self.core.limits;
             self.pace = Pace::new(limits.batch_bytes_max, limits.in_flight_max);
             self.checkpoint_lag = CheckpointLag::new(limits, limits.window);
-            self.suspicion.timeout_factor = 1;
         }
         let last = self.core.base;
         self.view = View(0);

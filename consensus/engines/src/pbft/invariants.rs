@@ -53,6 +53,14 @@ impl Pbft {
         }
     }
 
+    /// Before a vote is signed: it is of the view that has begun, and inside the window and the epoch.
+    pub(super) fn assert_may_vote(&self, statement: &Statement) {
+        let (sequence, digest) = (statement.sequence, statement.digest);
+        assert!(self.active, "a vote during a view change: {self}");
+        assert_eq!(*statement, self.statement(sequence, digest), "a vote of another view: {self}");
+        assert!(self.core.can_vote_at(sequence), "a vote at {sequence}, where it has none: {self}");
+    }
+
     /// Before a certificate of this replica's making counts: any two sets of so many signers share a correct replica.
     pub(super) fn assert_quorum(&self, signers: usize) {
         assert!(signers >= self.sizes().quorum(), "a certificate of {signers} replicas: {self}");

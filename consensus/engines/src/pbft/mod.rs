@@ -9,7 +9,7 @@
 //! | `normal`                     | §4.2 batching, PRE-PREPARE, PREPARE, COMMIT                               |
 //! | `view_change`                | §4.4 VIEW-CHANGE, when to join one                                        |
 //! | `new_view`                   | §4.4 NEW-VIEW: building, checking and entering                            |
-//! | `suspect`                    | §4.5.2 how long every timeout is, request timers, SUSPECT, slow primaries |
+//! | `suspect`                    | §4.5.2 request timers, SUSPECT, slow primaries                            |
 //! | `hand_over`                  | a primary that gives up its view by itself                                |
 //! | `hooks`                      | how the log follows checkpoints, deliveries and epochs                    |
 //! | `progress`                   | the state by which decoders refuse messages that are out of date          |
@@ -292,7 +292,6 @@ impl Engine for Pbft {
 
     fn observe_links(&mut self, links: &dyn Links) {
         self.core.observe_links(links, &mut self.pace);
-        self.observe_stops();
         let Core { id, membership, now_ms, .. } = &self.core;
         let others = membership.ids().filter(|it| it != id);
         self.successors.observe(links, others, membership.sizes().quorum(), *now_ms);

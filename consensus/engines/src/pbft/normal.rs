@@ -109,7 +109,7 @@ impl Pbft {
             self.core.queue.on_proposed(sequence, &batch, true, self.core.now_ms);
             let reserved = self.reserve(sequence);
             let statement = self.statement(sequence, batch.digest());
-            let vote = self.signer.vote(kind::PRE_PREPARE, statement);
+            let vote = self.cast(kind::PRE_PREPARE, statement);
             let message = PrePrepare::new(vote, Arc::clone(&batch));
             self.core.send_after(To::Others, Message::PrePrepare(message), reserved);
             let instance = self.log.entry(sequence).or_default();
@@ -438,6 +438,12 @@ impl Pbft {
         self.assert_slot(sequence);
     }
 
+    /// Signs a vote of the normal case.
+    fn cast(&mut self, kind: u8, statement: Statement) -> Vote {
+        self.assert_may_vote(&statement);
+        self.signer.vote(kind, statement)
+    }
+
     /// OSDI'99 §4.2: a backup that accepted the PRE-PREPARE multicasts PREPARE.
     fn send_prepare(&mut self, sequence: Sequence) {
         let id = self.id();
@@ -456,7 +462,7 @@ impl Pbft {
         }
         let reserved = self.reserve(sequence);
         let statement = self.statement(sequence, digest);
-        let vote = self.signer.vote(kind::PREPARE, statement);
+        let vote = self.cast(kind::PREPARE, statement);
         self.core.send_after(To::Others, Message::Prepare(vote), reserved);
         if let Some(instance) = self.log.get_mut(&sequence) {
             instance.prepares.insert(id, (digest, vote.signature));
@@ -517,7 +523,7 @@ impl Pbft {
         let Some(instance) = self.log.get(&sequence) else { return };
         let certificate = instance.prepared.as_ref();
         let Some(certificate) = certificate.filter(|it| it.statement.view == view) else { return };
-        let vote = self.signer.vote(kind::COMMIT, certificate.statement);
+        let vote = self.cast(kind::COMMIT, certificate.statement);
         let (to, message, after) = (To::Others, Message::Commit(vote), rules::commit_waits_for());
         self.core.out.push(Effect::Send { to, message, after });
         let id = self.id();

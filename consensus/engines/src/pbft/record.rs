@@ -1,10 +1,11 @@
-//! The records of PBFT's journal, and their keys. The shared layer has the keys named 0 and 4 to 6, and those of number 3.
+//! The records of PBFT's journal, and their keys. The shared layer has the keys named 0 and 4 to 7, and those of number 3.
 //!
 //! | slot            | record                                                                 |
 //! |-----------------|------------------------------------------------------------------------|
 //! | named 1         | [`Reserved`]: votes may have been cast up to here in this view          |
 //! | named 2         | the newest VIEW-CHANGE of this replica, signed                          |
 //! | named 3         | [`StoredNewView`]: the newest NEW-VIEW built or accepted, with its V    |
+//! | named 8         | the epoch and view of the newest SUSPECT of this replica                |
 //! | n, 0            | the batch that prepared at n                                            |
 //! | n, 1            | the prepared certificate at n                                           |
 //! | n, 2            | the commit certificate at n (lazy): the batch was handed to execution   |
@@ -23,6 +24,7 @@ use std::sync::Arc;
 pub(super) const RESERVED: JournalKey = JournalKey::Named(1);
 pub(super) const VIEW_CHANGE: JournalKey = JournalKey::Named(2);
 pub(super) const NEW_VIEW: JournalKey = JournalKey::Named(3);
+pub(super) const SUSPECT: JournalKey = JournalKey::Named(8);
 
 pub(super) const fn body(sequence: Sequence) -> JournalKey {
     JournalKey::Sequenced(sequence, 0)

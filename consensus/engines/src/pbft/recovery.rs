@@ -38,6 +38,7 @@ impl Pbft {
         let journal = Journal::new(journal);
         let mut engine = Self::around(Core::recover(config, &journal, tip, now)?);
         engine.recover_view(&journal)?;
+        engine.suspicion.journaled = journal.read(record::SUSPECT)?;
         engine.recover_log(&journal)?;
         engine.recover_accounted(&journal)?;
         engine.journaled = engine.log.last_key_value().map_or(Sequence(0), |(last, _)| *last);
@@ -60,7 +61,7 @@ impl Pbft {
             reserved: VecDeque::new(),
             pace: Pace::new(limits.batch_bytes_max, limits.in_flight_max),
             checkpoint_lag: CheckpointLag::new(limits, limits.window),
-            suspicion: Suspecting::new(),
+            suspicion: Suspecting::default(),
             changes: ViewChanges::default(),
             successors: Default::default(),
             hand_over: Default::default(),

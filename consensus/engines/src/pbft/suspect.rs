@@ -5,12 +5,9 @@
 //! change to a view takes too long: the others may have completed the change long ago, and then send this replica their
 //! NEW-VIEW.
 //!
-//! A replica may still be the only one that receives SUSPECTs from a quorum, while the primary serves the others after
-//! all. It then votes nowhere until the others follow, and counts as one of the f faulty ones. It still fetches,
-//! executes and attests what the others decide, since none of that needs a view. Nor can it hold up the others: when
-//! one more of them fails, the remaining ones suspect the view within a timeout, the VIEW-CHANGE of the replica that
-//! left counts as its SUSPECT, and together they are the quorum that leaves. It cannot return to the old view, since it
-//! must not vote below its VIEW-CHANGE.
+//! A replica may be the only one that receives SUSPECTs from a quorum, and it cannot return to the view that it has left. So a
+//! SUSPECT is journaled, and its sender repeats it for as long as any peer has a VIEW-CHANGE above that view. Whoever left has heard
+//! f+1 correct replicas, so all others join them. A liar can revive an old SUSPECT in this way, but only once in a view.
 //!
 //! # When requests are overdue
 //! A long wait alone is no reason to suspect the primary: under load a request waits for those before it, and a large
@@ -26,23 +23,19 @@
 //! time up to which this replica knows everything that was decided. The clock lags then, but does not stop:
 //! otherwise a primary that always keeps something from a replica would stop its timers for ever.
 //!
-//! # When view changes do not help
-//! A replica whose own timer ran out doubles its timeout for the next view. That is not enough: if the timeout is shorter
-//! than the time that a batch takes, each new primary would be suspected like the one before. So from the second view in a
-//! row that ends without a decided request, each such view doubles the timeout of every replica, until a request is decided
-//! in time or the disturbance is over. These factors stop at eight. They multiply the core's learned timeout, which has no limit.
+//! The clock is paused while the primary [earns time](crate::byzantine::Core::earns_time) by the bytes of a large request. When the log
+//! moves, the pause counts as at most one timeout. So the second timer allows a few slow batches, and not any number of them.
 
-use super::Pbft;
 use super::message::Message;
+use super::{Pbft, record};
 use crate::engine::{Effect, Reject, To};
 use conclave_crypto::{mistake, reached};
 use conclave_protocol::engine_status::{Reason, Suspicion};
 use conclave_protocol::message::Batch;
 use conclave_protocol::types::{ClientId, Epoch, ReplicaId, Sequence, View};
+use conclave_protocol::wire;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// The timeout in force is at most this many times the learned one.
-const TIMEOUT_FACTOR_MAX: u64 = 8;
 /// Samples of forwarding delay that a judgement on the primary rests on.
 const SAMPLES: usize = 64;
 /// The samples are divided equally among this many clients, or among all registered clients if they are fewer. So a
@@ -58,10 +51,6 @@ const SLOW_FACTOR: u64 = 8;
 const SLOW_PAUSE_MS: u64 = 60_000;
 /// A client's oldest request may wait for so many timeouts while others are decided.
 const LEFT_OUT_FACTOR: u64 = 4;
-/// After this many views in a row without a decided request, timeouts become longer.
-const STALLED_VIEWS: u32 = 2;
-/// The most such views that are counted.
-const STALLED_VIEWS_MAX: u32 = 16;
 
 /// The reasons to suspect the primary, and the clocks and samples behind them.
 #[derive(Default)]
@@ -78,22 +67,23 @@ pub(super) struct Suspecting {
     from_ms: u64,
     /// When the epoch began, on the request clock.
     pub(super) epoch_ms: u64,
-    /// The timeout in force is this many times the learned one.
-    pub(super) timeout_factor: u64,
     /// For how long the log has not moved although the ledger waits for it.
     stood_ms: u64,
+    /// The time that the primary has earned since the log moved.
+    earned_ms: u64,
     /// When the primary last sent anything.
     heard_ms: u64,
     /// The reason that an expired request timer gives, if one is expired.
     pub(super) expired: Option<Reason>,
-    /// Whether requests were decided since the last view was left.
-    progressed: bool,
+    /// Whether any timer has expired in this view.
+    has_expired: bool,
     /// Whether this view's primary has proposed a change. All its batches have arrived then, so it was not short of time.
     pub(super) has_seen_change: bool,
-    /// How many views in a row were left without a decided request, while requests waited.
-    stalled_views: u32,
     /// Whether this view's primary is proven faulty.
     pub(super) faulty: bool,
+    /// The last view that this replica has suspected, and the records that its SUSPECT waits for.
+    pub(super) journaled: Option<(Epoch, View)>,
+    persists: u64,
     suspected_ms: Option<u64>,
     samples: VecDeque<(ClientId, u64)>,
     /// Median delays of earlier views.
@@ -107,10 +97,6 @@ pub(super) struct Suspecting {
 }
 
 impl Suspecting {
-    pub(super) fn new() -> Self {
-        Self { timeout_factor: 1, ..Self::default() }
-    }
-
     /// The time on the request clock at which a request that arrives now begins to wait.
     pub(super) fn arrival_ms(&self) -> u64 {
         self.clock_ms + self.lag_ms
@@ -119,7 +105,7 @@ impl Suspecting {
     /// Starts over because a view was left or entered: the reasons to suspect its primary are void.
     pub(super) fn enter_view(&mut self, view: View, views_kept: usize) {
         self.heard.retain(|_, (suspected, _)| *suspected >= view);
-        (self.faulty, self.has_seen_change) = (false, false);
+        (self.faulty, self.has_seen_change, self.has_expired) = (false, false, false);
         self.reported.clear();
         if self.samples.len() >= SAMPLES {
             self.medians.push_back(median(&self.samples));
@@ -134,7 +120,7 @@ impl Suspecting {
     /// new primary.
     pub(super) fn restart_timers(&mut self) {
         self.from_ms = self.clock_ms + self.lag_ms;
-        self.stood_ms = 0;
+        (self.stood_ms, self.earned_ms) = (0, 0);
         self.expired = None;
         self.suspected_ms = None;
         self.slow_until_ms = 0;
@@ -183,21 +169,7 @@ fn median(samples: &VecDeque<(ClientId, u64)>) -> u64 {
 impl Pbft {
     /// The timeout in force.
     pub(super) fn timeout_ms(&self) -> u64 {
-        self.core.leader_timeout_ms(self.primary()) * self.suspicion.timeout_factor
-    }
-
-    /// Makes the timeout at least this many times the learned one, up to a cap.
-    fn raise_timeout(&mut self, factor: u64) {
-        let raised = self.suspicion.timeout_factor.max(factor);
-        self.suspicion.timeout_factor = raised.min(TIMEOUT_FACTOR_MAX);
-    }
-
-    /// Resets the timeout if a client's oldest request was decided within the learned timeout.
-    pub(super) fn reset_timeout(&mut self, waited_ms: u64) {
-        if waited_ms <= self.core.learned_timeout_ms() {
-            reached!("timeouts are normal again");
-            self.suspicion.timeout_factor = 1;
-        }
+        self.core.leader_timeout_ms(self.primary())
     }
 
     /// Advances the request clock.
@@ -220,6 +192,7 @@ impl Pbft {
             suspicion.clock_target = None;
         }
         if decided_through != delivered && suspicion.clock_target.is_none() {
+            reached!("the request clock runs while decided batches wait for the ledger");
             suspicion.clock_target = Some((decided_through, suspicion.lag_ms));
         }
         if ledger_waits {
@@ -230,7 +203,9 @@ impl Pbft {
     /// Advances the timers.
     pub(super) fn tick_suspicion(&mut self, step_ms: u64) {
         let runs = self.active && self.changes.settled() && self.core.epoch_last().is_none();
-        if self.request_clock_runs(runs) {
+        if runs && self.core.earns_time(self.primary(), self.suspicion.earned_ms, 0) {
+            self.suspicion.earned_ms += step_ms;
+        } else if runs {
             self.tick_clock(step_ms);
         }
         if !self.is_primary() && self.core.can_sign() {
@@ -245,15 +220,10 @@ impl Pbft {
 
     /// The reason that an expired request timer gives, if one is expired.
     fn overdue(&self) -> Option<Reason> {
-        let Suspecting { clock_ms, from_ms, stood_ms, timeout_factor, .. } = self.suspicion;
+        let Suspecting { clock_ms, from_ms, stood_ms, .. } = self.suspicion;
         let timeout_ms = self.timeout_ms();
         let moves = stood_ms < timeout_ms;
-        let patience = if moves {
-            let factor = (timeout_factor * LEFT_OUT_FACTOR).min(TIMEOUT_FACTOR_MAX);
-            self.core.leader_timeout_ms(self.primary()) * factor
-        } else {
-            timeout_ms
-        };
+        let patience = if moves { timeout_ms.saturating_mul(LEFT_OUT_FACTOR) } else { timeout_ms };
         let is_overdue = |since: u64| clock_ms.saturating_sub(since.max(from_ms)) >= patience;
         if self.request_waits_since().is_some_and(is_overdue) {
             let silent = self.core.now_ms.saturating_sub(self.suspicion.heard_ms) >= timeout_ms;
@@ -290,13 +260,8 @@ impl Pbft {
     /// Notes that the log moved by a batch with requests.
     pub(super) fn moved(&mut self) {
         self.suspicion.stood_ms = 0;
-    }
-
-    /// Notes that a batch with requests was decided.
-    pub(super) fn on_progress(&mut self) {
-        self.moved();
-        self.suspicion.progressed = true;
-        self.suspicion.stalled_views = 0;
+        self.suspicion.lag_ms +=
+            std::mem::take(&mut self.suspicion.earned_ms).min(self.timeout_ms());
     }
 
     /// Notes that the primary sent something.
@@ -304,8 +269,7 @@ impl Pbft {
         self.suspicion.heard_ms = self.core.now_ms;
     }
 
-    /// Judges the view that is left. If it decided no request, timeouts may become longer at all replicas: those that joined
-    /// the others saw no timer of their own expire, and would otherwise suspect the next primary first.
+    /// Notes whether the primary of the view that is left has run out of time.
     pub(super) fn judge_view(&mut self) {
         // A view can fail without any timer expiring here: a primary has no timer, and gives up when its proposal is too old.
         let half_ms = self.core.learned_timeout_ms() / 2;
@@ -314,32 +278,16 @@ impl Pbft {
             self.core.queue.oldest_arrival_ms().is_some_and(|it| it + half_ms <= clock_ms);
         let has_stalled =
             has_waited && stood_ms >= half_ms && !mistake!("only-timers-raise-timeout");
-        let has_failed = self.expired_timer().is_some() || has_stalled;
+        let has_failed =
+            self.suspicion.has_expired || self.expired_timer().is_some() || has_stalled;
         // Liars can make backups refuse the Rejoin of a correct primary.
         let had_time = std::mem::take(&mut self.suspicion.has_seen_change)
             && !mistake!("refused-rejoin-raises-timeout");
         if has_failed && !had_time {
             self.core.on_leader_failed(self.primary());
         }
-        if self.expired_timer().is_some() {
-            reached!("an expiry doubles the timeout");
-            self.raise_timeout(self.suspicion.timeout_factor * 2);
-        }
         if has_failed || self.suspicion.has_reported() {
             self.hand_over.began_in = None;
-        }
-        let is_handed_over = self.hand_over.began_in.is_some();
-        if std::mem::take(&mut self.suspicion.progressed)
-            || self.core.queue.is_empty()
-            || is_handed_over
-        {
-            return;
-        }
-        let stalled = (self.suspicion.stalled_views + 1).min(STALLED_VIEWS_MAX);
-        self.suspicion.stalled_views = stalled;
-        if stalled >= STALLED_VIEWS {
-            reached!("timeouts grow when changes of views bring nothing");
-            self.raise_timeout(1 << (stalled - 1));
         }
     }
 
@@ -364,14 +312,9 @@ impl Pbft {
         } else {
             self.report_reason(reason);
         }
-        let pause = self.core.base_timeout_ms() / 4;
-        let due = self.suspicion.suspected_ms.is_none_or(|last| self.core.now_ms >= last + pause);
-        if due {
-            self.suspicion.suspected_ms = Some(self.core.now_ms);
-            let message = Message::Suspect { epoch: self.epoch(), view: self.view };
-            self.core.send_after(To::Others, message, 0);
-        }
+        self.send_suspect();
         let expired = self.expired_timer();
+        self.suspicion.has_expired |= expired.is_some();
         if expired.is_none() {
             if suspecting.len() >= self.sizes().f_plus_one() {
                 reached!("f+1 SUSPECTs are joined");
@@ -395,6 +338,36 @@ impl Pbft {
         }
     }
 
+    /// Sends SUSPECT once the journal holds it, and at most four times in a timeout.
+    fn send_suspect(&mut self) {
+        let (epoch, view) = (self.epoch(), self.view);
+        let is_new = self.suspicion.journaled.replace((epoch, view)) != Some((epoch, view));
+        if is_new && !mistake!("suspect-not-journaled") {
+            self.core.persist(record::SUSPECT, wire::encode(&(epoch, view)));
+            self.suspicion.persists = self.core.persists;
+        }
+        let (now_ms, pause_ms) = (self.core.now_ms, self.core.base_timeout_ms() / 4);
+        if self.suspicion.suspected_ms.is_none_or(|last| now_ms >= last + pause_ms) {
+            self.suspicion.suspected_ms = Some(now_ms);
+            self.core.send_after(
+                To::Others,
+                Message::Suspect { epoch, view },
+                self.suspicion.persists,
+            );
+        }
+    }
+
+    /// Whether this replica has suspected this view, and a peer has left it, perhaps because of that.
+    fn owes_suspect(&self) -> bool {
+        let owes = self.suspicion.journaled == Some((self.epoch(), self.view))
+            && self.changes.senders_above(self.view).next().is_some()
+            && !mistake!("suspect-is-withdrawn");
+        if owes {
+            reached!("a SUSPECT is repeated for a peer that has left the view");
+        }
+        owes
+    }
+
     /// The peers that want to leave this view: they sent a SUSPECT of it or a VIEW-CHANGE for a higher one.
     fn suspecting_peers(&mut self) -> BTreeSet<ReplicaId> {
         let now = self.core.now_ms;
@@ -407,15 +380,8 @@ impl Pbft {
         });
         let by_suspect = self.suspicion.heard.iter().filter(|(_, (view, _))| *view == self.view);
         let by_change = self.changes.senders_above(self.view);
-        // The others may not have seen the stop, so it does not count towards the quorum.
-        let by_stop = mistake!("stop-counts-as-suspect") && self.has_primary_stopped();
         let id = self.id();
-        by_suspect
-            .map(|(id, _)| *id)
-            .chain(by_change)
-            .chain(by_stop.then(|| self.primary()))
-            .filter(|peer| *peer != id)
-            .collect()
+        by_suspect.map(|(id, _)| *id).chain(by_change).filter(|peer| *peer != id).collect()
     }
 
     /// The timer of this replica that is expired, if one is.
@@ -451,7 +417,7 @@ impl Pbft {
         {
             Some(Reason::PrimaryAsks)
         } else {
-            None
+            self.owes_suspect().then_some(Reason::Joined)
         }
     }
 

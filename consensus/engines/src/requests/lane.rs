@@ -106,7 +106,8 @@ impl Lane {
     pub(super) fn has_rival_opening(&self, request: &SignedRequest) -> bool {
         let mut openings = self.pending.range(..(SessionId(1), RequestNumber(0)));
         request.key().session == SessionId(0)
-            && openings.any(|(_, it)| it.origin == Origin::Direct && it.request.key() == request.key())
+            && openings
+                .any(|(_, it)| it.origin == Origin::Direct && it.request.key() == request.key())
     }
 
     pub(super) fn oldest(&self) -> Option<Key> {

@@ -54,14 +54,11 @@ impl RequestQueue {
         Some(Arc::clone(&pending.request))
     }
 
-    /// The bytes of the largest request that is its client's oldest; 0 if all of those are small.
-    pub(crate) fn largest_head_bytes(&self) -> usize {
-        self.lanes
-            .values()
-            .filter_map(large_head)
-            .map(|it| it.request.wire_bytes())
-            .max()
-            .unwrap_or(0)
+    /// The bytes of the largest request that waits; 0 if all are small.
+    pub(crate) fn largest_bytes(&self) -> usize {
+        let pending = self.lanes.values().flat_map(|lane| lane.pending.values());
+        let large = pending.filter(|it| it.size() == Size::Large);
+        large.map(|it| it.request.wire_bytes()).max().unwrap_or(0)
     }
 
     /// Restarts the timers of the large requests that the leader may not know of. `clock_ms` is on the request clock.

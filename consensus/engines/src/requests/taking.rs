@@ -9,7 +9,7 @@
 use super::RequestQueue;
 use super::lane::Class;
 use super::share::Route;
-use conclave_crypto::{mistake, reached};
+use conclave_crypto::reached;
 use conclave_protocol::message::SignedRequest;
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ impl RequestQueue {
         let mut batch = OpenBatch { requests: Vec::new(), items_max, bytes_left: bytes_max };
         let classes: &[Class] = if self.holds_large {
             &[Class::Small]
-        } else if self.large_first || mistake!("large-requests-always-first") {
+        } else if self.large_first {
             &[Class::Large, Class::Small, Class::Repeat]
         } else {
             &[Class::Small, Class::Large, Class::Repeat]

@@ -131,9 +131,10 @@ fn a_decided_request_leaves_the_queue_with_those_that_it_acknowledges() {
         assert_eq!(queue.offer(request(1, number, 0), Origin::Direct, 5), Offered::New);
     }
     assert_eq!(queue.offer(request(1, 2, 0), Origin::Direct, 5), Offered::Known);
-    assert_eq!(queue.decided(&request(1, 4, 2), Sequence(1), 9, 1_000), None);
+    queue.decided(&request(1, 4, 2), Sequence(1), 9, 1_000);
     assert_eq!(queue.len(), 1);
-    assert_eq!(queue.decided(&request(1, 3, 0), Sequence(1), 19, 1_000), Some(10));
+    assert_eq!(queue.waits_since(), Some(9));
+    queue.decided(&request(1, 3, 0), Sequence(1), 19, 1_000);
     assert!(queue.is_empty());
 }
 

@@ -182,7 +182,7 @@ impl Tendermint {
             proposal: round.proposal.clone(),
             has_work,
             nil_polka: height.tally.nil(round.number, PREVOTE) >= quorum,
-            propose_timer: timer(has_work, round.propose_ms, timeout_ms + round.excused_ms),
+            propose_timer: timer(has_work, round.propose_ms, timeout_ms),
             prevote_timer: timer(reached_by_quorum(PREVOTE), round.prevote_ms, timeout_ms / 4),
             precommit_timer: timer(
                 reached_by_quorum(PRECOMMIT),
@@ -208,10 +208,16 @@ impl Tendermint {
         self.show_proposal_to_all();
     }
 
-    /// The paper's `timeoutPropose`; the other two take a quarter of it. Timeouts have no cap, since a locked batch cannot be
-    /// made smaller.
+    /// The paper's `timeoutPropose`; the other two take a quarter of it.
     pub(super) fn propose_timeout_ms(&self) -> u64 {
-        self.core.leader_timeout_ms(self.proposer()).saturating_mul(self.round().next().0)
+        self.round_timeout_ms().saturating_add(self.height.round.earned_ms)
+    }
+
+    /// The timeout without earned time. It grows with each round once every member has had its turn. A liar's early nil and one
+    /// late prevote could otherwise fail every round, although no proposer times out and so nothing doubles.
+    pub(super) fn round_timeout_ms(&self) -> u64 {
+        let late_rounds = self.round().next().0.saturating_sub(self.core.sizes().n() as u64);
+        self.core.leader_timeout_ms(self.proposer()).saturating_mul(late_rounds + 1)
     }
 
     /// Whether not every member has had its turn at this height. Later rounds take no shortcuts: otherwise rounds that
@@ -279,7 +285,7 @@ impl Tendermint {
     fn is_valid(&mut self, batch: &Batch) -> bool {
         let has_polka = self.height.polkas.values().any(|it| it.statement.digest == batch.digest())
             || self.height.round.proposal.as_ref().is_some_and(|it| it.polka.is_some());
-        if !self.core.is_timely(batch, self.propose_timeout_ms() + self.height.round.excused_ms) {
+        if !self.core.is_timely(batch, self.round_timeout_ms()) {
             if !has_polka || mistake!("clock-checked-despite-polka") {
                 let reason = Reject::Protocol("a timestamp far from our clock");
                 self.core.reject(self.proposer(), reason);

@@ -49,8 +49,8 @@ pub(super) struct Round {
     pub(super) timed_out: bool,
     /// When `timeoutPropose` was scheduled. Its length is not fixed then, since the proposer may disconnect.
     pub(super) propose_ms: Option<u64>,
-    /// The time that is added to it, because the proposer's bytes were arriving.
-    pub(super) excused_ms: u64,
+    /// The time that the proposer has earned by its bytes.
+    pub(super) earned_ms: u64,
     /// When `timeoutPrevote` was scheduled.
     pub(super) prevote_ms: Option<u64>,
     /// When `timeoutPrecommit` was scheduled.

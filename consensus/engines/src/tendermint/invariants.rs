@@ -4,6 +4,7 @@
 //! has checked or made itself. If a bug breaks one, the replica stops before it sends anything of that step.
 
 use super::Tendermint;
+use super::message::PRECOMMIT;
 use conclave_protocol::statements::certificate::Statement;
 
 impl Tendermint {
@@ -14,6 +15,13 @@ impl Tendermint {
         assert!(height >= position.height, "below the position: {self}");
         let decided = self.decisions.last_key_value();
         assert!(decided.is_none_or(|(last, _)| *last < height), "a decided height is open: {self}");
+    }
+
+    /// Before a proposal or vote is signed: it lies above the position, and is none that a restart may have forgotten.
+    pub(super) fn assert_may_sign(&self, kind: u8, statement: &Statement) {
+        assert!(self.position.is_before(kind, statement), "a vote below the position: {self}");
+        assert!(kind == PRECOMMIT || !self.abstains(), "a vote in a reserved round: {self}");
+        assert!(self.core.in_window(statement.sequence), "a vote outside the window: {self}");
     }
 
     /// After every step: all proofs of the height are its own, and no sender has more than its share of memory.

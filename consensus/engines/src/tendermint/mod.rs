@@ -153,7 +153,7 @@ impl Tendermint {
 
     fn on_tick(&mut self, monotonic_ms: u64, wall: Timestamp) {
         let step_ms = Core::tick(self, monotonic_ms, wall);
-        self.excuse_proposer(step_ms);
+        self.tick_earned_time(step_ms);
         self.tick_stops();
         if !self.may_vote() || !self.has_work() {
             self.height.round.propose_ms = None;

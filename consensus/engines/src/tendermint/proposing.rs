@@ -9,12 +9,8 @@ use crate::engine::{Reject, To};
 use crate::requests::{self, Offered, Origin};
 use conclave_crypto::{mistake, reached};
 use conclave_protocol::message::{Batch, BatchChange, SignedRequest};
-use conclave_protocol::size::slow_link_ms;
 use conclave_protocol::types::{ReplicaId, Sequence, View};
 use std::sync::Arc;
-
-/// The most base timeouts that a proposer gains while its proposal is arriving.
-const EXCUSED_TIMEOUTS_MAX: u64 = 4;
 
 impl Tendermint {
     /// Takes requests from clients of this replica, or from the replica itself.
@@ -55,28 +51,21 @@ impl Tendermint {
         }
     }
 
-    /// Pauses the proposer's timer while its bytes arrive and a large request waits. Otherwise each round would send that request again,
-    /// until one is long enough. A liar gains the time that a slow link needs for that request, and no more than a few timeouts.
-    pub(super) fn excuse_proposer(&mut self, step_ms: u64) {
-        if self.height.round.proposal.is_some() || !self.core.is_sending(self.proposer()) {
-            return;
-        }
-        let bytes = self.core.queue.largest_head_bytes() * (self.core.sizes().n() - 1);
-        let most_ms = slow_link_ms(bytes).min(EXCUSED_TIMEOUTS_MAX * self.core.base_timeout_ms());
-        let round = &mut self.height.round;
-        if round.excused_ms < most_ms {
-            reached!("a proposer gets more time for a large request");
-            round.excused_ms += step_ms;
+    /// Lengthens this round's timeouts while the proposer sends a large request. Otherwise each round would send that request again,
+    /// until one is long enough.
+    pub(super) fn tick_earned_time(&mut self, step_ms: u64) {
+        let valid_bytes = self.height.valid.as_ref().map_or(0, |it| it.batch.bytes().len());
+        if self.core.earns_time(self.proposer(), self.height.round.earned_ms, valid_bytes) {
+            self.height.round.earned_ms += step_ms;
         }
     }
 
-    /// Whether three quarters of the proposer's time have passed without a proposal.
+    /// Whether the proposer has only a quarter of a timeout left, and its proposal has not come.
     fn is_proposal_late(&self) -> bool {
-        let (round, late_ms) = (&self.height.round, self.propose_timeout_ms() / 4 * 3);
+        let round = &self.height.round;
+        let late_ms = self.propose_timeout_ms() - self.round_timeout_ms() / 4;
         round.proposal.is_none()
-            && round
-                .propose_ms
-                .is_some_and(|it| self.core.now_ms - it >= late_ms + round.excused_ms)
+            && round.propose_ms.is_some_and(|it| self.core.now_ms - it >= late_ms)
     }
 
     /// Sends the proposer one large request shortly before its time is up. Otherwise a client or liar that leaves out the proposer

@@ -76,7 +76,7 @@ impl Tendermint {
     /// Signs a proposal or vote in the current round, and journals the position unless a reservation covers it.
     pub(super) fn sign(&mut self, kind: u8, digest: Digest) -> Vote {
         let statement = self.statement(digest);
-        assert!(self.position.is_before(kind, &statement), "a vote below the position: {self}");
+        self.assert_may_sign(kind, &statement);
         self.position.advance(kind, &statement);
         let is_covered = (self.position.reserves(kind, &statement)
             && !mistake!("reservation-unused"))

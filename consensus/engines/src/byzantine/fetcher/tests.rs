@@ -142,7 +142,9 @@ fn a_view_change_asks_all_peers_at_once() {
 #[test]
 fn a_slow_run_gets_one_rival_and_no_other_run_begins_beside_them() {
     let mut replica = Replica::new();
-    let slow = replica.fetcher.ask_for_run(0, &PEERS, None, Sequence(0)).unwrap();
+    // Two peers have been slow, so the own link is.
+    PEERS[..2].iter().for_each(|peer| (0..30).for_each(|_| replica.tick(Some(*peer))));
+    let slow = replica.fetcher.ask_for_run(replica.now_ms, &PEERS, None, Sequence(0)).unwrap();
     let mut rivals = Vec::new();
     for tick in 1..=400 {
         replica.tick(Some(slow));
