@@ -93,6 +93,7 @@ fn simulated(
     simulation::make(None);
     outcome.unwrap_or_else(|violation| RunOutcome {
         violation: Some(violation),
+        missed_goal: None,
         hash: 0,
         marks: simulation::take_marks(),
         time: 0,

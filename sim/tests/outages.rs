@@ -58,7 +58,7 @@ fn all_sessions_of_a_key_write_within_ten_seconds_after_a_partition_of_ten_minut
             let outcome = run::planned(plan, None, None);
             let took_ms = outcome.time.saturating_sub(healed) / 1000;
             println!("{protocol}, new connections: {reconnects}: {took_ms} ms");
-            assert_eq!(outcome.violation, None, "{protocol}, {reconnects}");
+            assert_eq!(outcome.finding(), None, "{protocol}, {reconnects}");
             assert!(
                 outcome.answered >= 2 * SESSIONS && took_ms <= 10_000,
                 "{protocol}: {took_ms} ms"

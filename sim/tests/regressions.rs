@@ -3,7 +3,7 @@
 //! A bug that a short search finds again is a planted mistake instead, in `sim/src/mistakes/regressions.rs`.
 
 use conclave_protocol::protocols::{EngineKind, Relative};
-use conclave_sim::plan::{Attackers, Length, Options, StoryChoice, Switch};
+use conclave_sim::plan::{Attackers, Length, Options, StoryChoice, Switch, Unequal};
 use conclave_sim::run;
 use conclave_sim::world::RunOutcome;
 
@@ -21,7 +21,7 @@ fn the_checks_see_a_block_whose_process_died_before_it_could_report_it() {
     };
     let outcomes = (0..SEARCHED_MAX)
         .map(|seed| run::seed(seed, &options))
-        .inspect(|it| assert_eq!(it.violation, None));
+        .inspect(|it| assert_eq!(it.finding(), None));
     let found = outcomes
         .filter(|it| it.marks.contains_key("a start finds a block that no process has reported"));
     assert_eq!(found.take(3).count(), 3);
@@ -69,12 +69,26 @@ fn a_candidate_with_an_outdated_timeout_does_not_outbid_the_others_for_ever() {
     reaching("a candidate sits out a longer timeout than its own", 0, &options);
 }
 
+#[test]
+fn a_primary_that_proposes_only_refused_changes_does_not_stop_the_request_timers() {
+    let options =
+        Options { story: StoryChoice::Story("liar-leads"), ..against("change-pipeliner") };
+    reaching("the request clock runs while decided batches wait for the ledger", 0, &options);
+}
+
+#[test]
+fn the_bound_of_liveness_allows_for_a_liars_turn_before_each_batch_in_the_queue() {
+    let options =
+        Options { protocol: EngineKind::Tendermint, unequal: Some(Unequal::LongQueue), ..short() };
+    reaching("only the requests before it excuse a request's wait", 0, &options);
+}
+
 /// The first run that reaches this mark. If the given seed no longer does, others are tried. Every property must hold in all.
 fn reaching(mark: &str, seed: u64, options: &Options) -> RunOutcome {
     for seed in [seed].into_iter().chain(0..SEARCHED_MAX) {
         let (outcome, command) =
             (run::seed(seed, options), format!("run --seed {seed}{}", options.arguments()));
-        assert_eq!(outcome.violation, None, "{command}");
+        assert_eq!(outcome.finding(), None, "{command}");
         if outcome.marks.contains_key(mark) {
             println!("{command}: {mark}");
             return outcome;

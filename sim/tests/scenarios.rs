@@ -46,7 +46,7 @@ fn every_scenario_plays_as_its_transcript_says() {
 const CONTROLS: [(&str, &str); 6] = [
     ("three-with-a-liar", "agreement"),
     ("two-liars-of-four", "agreement"),
-    ("figure-8-without-the-rule", "leader completeness"),
+    ("figure-8-without-the-rule", "acknowledgements and commits are true"),
     ("raft-isolated-follower-without-pre-vote", "pre-vote"),
     ("raft-lying-leader", "log matching"),
     ("raft-lying-follower", "leader completeness"),

@@ -31,7 +31,7 @@ fn every_property_holds_in_every_seed_of_the_suite() {
     let order = Hunt { from: 0, until: Until::Seeds(SEEDS), jobs, options, stop_at_first: false };
     let found = hunt(&order, &|_| ());
     let lines: Vec<String> = found
-        .findings
+        .all_findings()
         .iter()
         .map(|it| format!("conclave-sim run --length long --seed {}: {}", it.seed, it.violation))
         .collect();
@@ -53,7 +53,7 @@ fn raft_keeps_every_property_in_every_seed_of_its_suite() {
     let far = Options { unequal: Some(Unequal::FarLeader), ..options.clone() };
     let mut found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: false }, &|_| ());
     let lines: Vec<String> = found
-        .findings
+        .all_findings()
         .iter()
         .map(|it| {
             format!(
@@ -65,7 +65,7 @@ fn raft_keeps_every_property_in_every_seed_of_its_suite() {
     assert!(lines.is_empty(), "{}", lines.join("\n"));
     let until = Until::Seeds(STORY_SEEDS);
     let aimed = hunt(&Hunt { from: 0, until, jobs, options: far, stop_at_first: false }, &|_| ());
-    assert!(aimed.findings.is_empty(), "a far leader: {:?}", aimed.findings);
+    assert!(aimed.all_findings().is_empty(), "a far leader: {:?}", aimed.all_findings());
     found.coverage.add(aimed.coverage.reached());
     let missing = found.coverage.missing();
     let missing: Vec<_> = missing
@@ -81,7 +81,7 @@ fn the_relatives_of_raft_keep_every_property_in_every_seed_of_their_suite() {
     for protocol in [Protocol::Paxos, Protocol::Vsr, Protocol::Zab] {
         let (options, until) = (Options::of(protocol), Until::Seeds(RAFT_SEEDS));
         let found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: true }, &|_| ());
-        let first = found.findings.first().map(|it| (it.seed, it.violation.to_string()));
+        let first = found.all_findings().first().map(|it| (it.seed, it.violation.to_string()));
         assert_eq!(first, None, "conclave-sim run --protocol {protocol} --length long");
     }
 }
@@ -106,7 +106,7 @@ fn tendermint_keeps_every_property_in_every_seed_of_its_suite_and_in_its_stories
     for (options, seeds) in told.chain([(slow, STORY_SEEDS), (suite.clone(), TENDERMINT_SEEDS)]) {
         let (story, until) = (options.story, Until::Seeds(seeds));
         let found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: false }, &|_| ());
-        assert!(found.findings.is_empty(), "{story:?}: {:?}", found.findings);
+        assert!(found.all_findings().is_empty(), "{story:?}: {:?}", found.all_findings());
         coverage.add(found.coverage.reached());
     }
     let mut missing = coverage.missing();
@@ -130,7 +130,7 @@ fn pages_watches_and_leases_keep_their_properties_with_both_protocols() {
         let options = Options { protocol, coordination: Switch::Always, ..Options::default() };
         let until = Until::Seeds(COORDINATING);
         let found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: false }, &|_| ());
-        assert!(found.findings.is_empty(), "{protocol}: {:?}", found.findings);
+        assert!(found.all_findings().is_empty(), "{protocol}: {:?}", found.all_findings());
         for mark in marks.iter().chain(&["a past revision is read", "votes end a lease"]) {
             assert!(
                 found.coverage.reached().contains_key(mark),
@@ -146,7 +146,7 @@ fn recovers_from_long_plans(protocol: EngineKind, sizes: RangeInclusive<u16>, se
         let (replicas, attackers) = (Some(n), Attackers::None);
         let options = Options { protocol, replicas, attackers, ..plain() };
         let outcome = run::planned(long::plan(seed, &options), None, None);
-        assert_eq!(outcome.violation, None, "seed {seed}, {n} replicas\n{}", outcome.state);
+        assert_eq!(outcome.finding(), None, "seed {seed}, {n} replicas\n{}", outcome.state);
     }
 }
 
@@ -220,7 +220,7 @@ fn aimed_hunts_reach_the_marks_that_few_seeds_reach() {
         let options = Options { replicas, attackers, story, ..plain() };
         let until = Until::Seeds(AIMED);
         let found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: false }, &|_| ());
-        assert!(found.findings.is_empty(), "{aim}: {:?}", found.findings);
+        assert!(found.all_findings().is_empty(), "{aim}: {:?}", found.all_findings());
         for mark in marks {
             assert!(found.coverage.reached().contains_key(mark), "{aim} never reaches: {mark}");
         }
@@ -235,7 +235,7 @@ fn halves_whose_ledgers_differ_serve_nobody_until_two_are_rebuilt() {
     for protocol in [EngineKind::Pbft, EngineKind::Tendermint] {
         let (options, until) = (Options { protocol, ..calm.clone() }, Until::Seeds(12));
         let found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: false }, &|_| ());
-        assert!(found.findings.is_empty(), "{protocol}: {:?}", found.findings);
+        assert!(found.all_findings().is_empty(), "{protocol}: {:?}", found.all_findings());
         assert!(found.coverage.reached().contains_key("a dispute ends"), "{protocol}");
     }
 }
@@ -256,7 +256,7 @@ fn liars_that_rejoin_in_each_turn_are_removed() {
                 Plan::new(1, &Options { protocol, replicas: Some(n), ..options.clone() });
             plan.traitors = liars.iter().map(|id| (*id, vec!["turn-rejoiner"])).collect();
             assert_eq!(
-                run::planned(plan, None, None).violation,
+                run::planned(plan, None, None).finding(),
                 None,
                 "{protocol}: {liars:?} of {n}"
             );
@@ -274,7 +274,7 @@ fn a_hundred_replicas_decide_and_replace_their_primary() {
     plan.faults = vec![(150_000, Fault::Crash { id: 0, boundary: None, down: 900_000 })];
     (plan.keyed, plan.rests, plan.heal_at) = (true, false, 1_000_000);
     let outcome = run::planned(plan, None, None);
-    assert_eq!(outcome.violation, None);
+    assert_eq!(outcome.finding(), None);
     assert!(outcome.answered >= 4);
     for mark in ["NEW-VIEW built", "a vote in a VIEW-CHANGE was checked before"] {
         assert!(outcome.marks.contains_key(mark), "{mark}");
@@ -292,7 +292,7 @@ fn one_seed_has_one_trace() {
 }
 
 /// The kinds that none of these runs has. Tests of their own modules and of real clusters cover them.
-const BEYOND_A_RUN: [&str; 6] = [
+const BEYOND_A_RUN: [&str; 5] = [
     // These belong to histories, whose index no simulated replica builds.
     "Query::Changes",
     "Query::Deleted",
@@ -301,8 +301,6 @@ const BEYOND_A_RUN: [&str; 6] = [
     "Query::Evidence",
     // It needs 256 KiB of changes in a feed.
     "FeedDemand::Acknowledge",
-    // It needs a peer that fetches more than its share of 64 MiB in a second.
-    "TransferMessage::Busy",
 ];
 
 /// The first seeds of a default hunt, most of which are short.
@@ -319,7 +317,7 @@ fn a_default_hunt_keeps_every_property_and_has_every_kind_of_frame_and_request()
         let rare = (protocol == Protocol::Pbft).then_some(SEED_WITH_A_PART);
         let holds = |seed| {
             assert_eq!(
-                run::seed(seed, &options).violation,
+                run::seed(seed, &options).finding(),
                 None,
                 "run --seed {seed} --protocol {protocol}"
             )

@@ -48,6 +48,8 @@ impl Adversary for FetchSpammer {
             if context.random.chance(200) {
                 context.send_transfer(to, &TransferMessage::AskTarget);
             }
+            let blocks = TransferMessage::AskBlocks { id: 0, at: Sequence(decided), offset: 0 };
+            context.send_transfer(to, &blocks);
         }
     }
 }

@@ -40,16 +40,23 @@ pub fn misplaced(inside: &BlockHeader, end: &BlockHeader) -> [(&'static str, Blo
 pub(crate) fn with_other_state(end: &EpochLink, members: &[Member]) -> TransferTarget {
     let state_root = Digest::from_bytes([1; 32]);
     let checkpoint = Checkpoint { state_root, ..end.certificate.checkpoint.clone() };
+    let quorum = &members[..end.certificate.signatures.len().min(members.len())];
+    let certificate = certificate(checkpoint, quorum, &end.header.cluster);
+    TransferTarget { header: end.header.clone(), certificate }
+}
+
+/// The CHECKPOINTs of these members.
+pub(crate) fn certificate(
+    checkpoint: Checkpoint,
+    members: &[Member],
+    cluster: &Digest,
+) -> CheckpointCertificate {
     let vote = |member: &Member| {
         let vote = CheckpointVote { checkpoint: checkpoint.clone(), replica: member.id };
-        (
-            member.id,
-            Signed::sign(vote, &keys::secret_of(&member.key), &end.header.cluster).signature,
-        )
+        (member.id, Signed::sign(vote, &keys::secret_of(&member.key), cluster).signature)
     };
-    let signatures = members.iter().take(end.certificate.signatures.len()).map(vote).collect();
-    let certificate = CheckpointCertificate { checkpoint, signatures };
-    TransferTarget { header: end.header.clone(), certificate }
+    let signatures = members.iter().map(vote).collect();
+    CheckpointCertificate { checkpoint, signatures }
 }
 
 /// This member's attestation of a header.

@@ -86,11 +86,17 @@ impl Adversary for LoneServer {
                 self.newest = Some(target.clone());
                 SendVerdict::Instead(self.named().into_iter().collect())
             }
-            TransferMessage::Chunk { .. } if self.patience > 0 => {
+            TransferMessage::Chunk { .. }
+            | TransferMessage::Subtrees { .. }
+            | TransferMessage::Rows { .. }
+                if self.patience > 0 =>
+            {
                 self.patience -= 1;
                 SendVerdict::Pass
             }
             TransferMessage::Chunk { id, .. }
+            | TransferMessage::Subtrees { id, .. }
+            | TransferMessage::Rows { id, .. }
             | TransferMessage::Unavailable { id }
             | TransferMessage::Busy { id } => match (&mut self.manner, message) {
                 (Manner::Busy, _) => SendVerdict::Instead(vec![TransferMessage::Busy { id: *id }]),

@@ -64,6 +64,7 @@ mod reconfigurer;
 pub(super) mod repeater;
 mod replayer;
 mod reply_liar;
+mod request_replayer;
 mod selective_sender;
 mod sequence_exhauster;
 mod serial_rejoiner;
@@ -227,7 +228,12 @@ pub fn controls() -> Vec<Attack> {
         fork::controls(),
         dying::controls(),
         raft_liars::controls(),
-        vec![split_rejoiner::attack(), one_reply_short::attack(), false_alarm::attack()],
+        vec![
+            split_rejoiner::attack(),
+            one_reply_short::attack(),
+            false_alarm::attack(),
+            request_replayer::attack(),
+        ],
     ]
     .concat()
 }

@@ -4,7 +4,7 @@
 //! timers paused while bytes arrive, it would lead for ever; if each failure raised the timeout, every later crash would
 //! cost minutes. The withholder acknowledges nothing, so that the others consider all their frames to it still in flight.
 //! The forwarder gives a large request to all replicas but the leader, so that they blame the leader for it.
-//! Stopped by: no timer looks at moving bytes, and the learned timeout doubles only after f+1 different leaders have failed.
+//! Stopped by: bytes earn only the time of the largest waiting request, and the learned timeout doubles only after f+1 different leaders have failed.
 //! A frame in flight holds up only its copies to the same peer, and a leader waits for a quorum's acknowledgements at most.
 //! A replica reminds the leader of a large request before it blames it.
 

@@ -4,24 +4,22 @@
 //! always ends before a correct replica orders what waits, they are never removed, or no request is served.
 //! Stopped by: voters refuse a repeated Rejoin until what waits has had its turn.
 
+use super::request_replayer::OldRequests;
 use super::{Adversary, Attack, Make, SendVerdict, TraitorContext};
 use crate::keys;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
 use conclave_engines::pbft::message::{Message, PrePrepare};
-use conclave_engines::tendermint::{self, proposer};
-use conclave_protocol::message::{Batch, BatchChange, Rejoin, SignedRequest};
+use conclave_engines::tendermint::proposer;
+use conclave_protocol::kind;
+use conclave_protocol::message::{Batch, BatchChange, Rejoin};
 use conclave_protocol::statements::certificate::Statement;
 use conclave_protocol::statements::prepared::primary;
 use conclave_protocol::types::{ReplicaId, Sequence, View};
-use conclave_protocol::{kind, wire};
 use std::sync::Arc;
 
 /// The attack's name. Its plans let a replica rejoin at any time.
 pub(crate) const NAME: &str = "turn-rejoiner";
-
-/// The old requests that it sends again: more than f+1 batches of its plans hold.
-const REPLAYED: usize = 32;
 
 pub(super) fn attack() -> Attack {
     Attack {
@@ -33,7 +31,7 @@ pub(super) fn attack() -> Attack {
 
 #[derive(Default)]
 struct TurnRejoiner {
-    old: Vec<Arc<SignedRequest>>,
+    old: OldRequests,
     /// Its last proposal.
     proposed: Option<Statement>,
 }
@@ -85,9 +83,7 @@ impl Adversary for TurnRejoiner {
             Message::Prepare(vote) if Some(vote.statement) == self.proposed => SendVerdict::Drop,
             Message::Proposed(_) => SendVerdict::Drop,
             Message::Prepare(_) | Message::Checkpoint(_) if context.protocol.rotates() => {
-                let (delivered, requests) = (Sequence(u64::MAX), self.old.clone());
-                let replay = tendermint::message::Message::Forward { delivered, requests };
-                context.send_frame_later(to, wire::encode(&replay), 0);
+                self.old.forward(context, to);
                 SendVerdict::Pass
             }
             _ => SendVerdict::Pass,
@@ -102,11 +98,7 @@ impl Adversary for TurnRejoiner {
         message: Option<&Message>,
     ) -> bool {
         if let Some(Message::PrePrepare(proposal)) = message {
-            for request in &proposal.batch.requests {
-                if self.old.len() < REPLAYED && !self.old.contains(request) {
-                    self.old.push(Arc::clone(request));
-                }
-            }
+            self.old.keep(&proposal.batch.requests);
         }
         true
     }

@@ -3,9 +3,9 @@
 use crate::keys;
 use conclave_ledger::executor::Executed;
 use conclave_protocol::epoch_chain::MemberKeys;
-use conclave_protocol::membership::{Genesis, Limits};
+use conclave_protocol::membership::{Genesis, Limits, Membership};
 use conclave_protocol::message::BatchChange;
-use conclave_protocol::types::{Epoch, Sequence};
+use conclave_protocol::types::{Epoch, Sequence, View};
 use conclave_protocol::version::ClusterVersion;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,6 +15,8 @@ use std::sync::Arc;
 pub struct Epochs {
     /// The voters of each epoch.
     voters: Vec<Arc<MemberKeys>>,
+    /// The same, with the one that leads first.
+    turns: Vec<Membership>,
     /// The version and the limits of each epoch.
     settings: Vec<(ClusterVersion, Limits)>,
     /// For each former voter, the first epoch without it and the height after which that began.
@@ -27,6 +29,7 @@ impl Epochs {
     pub(super) fn new(genesis: &Genesis) -> Self {
         Self {
             voters: vec![keys::members(genesis)],
+            turns: vec![genesis.membership.clone()],
             settings: vec![(ClusterVersion::FIRST, genesis.limits.clone())],
             left: BTreeMap::new(),
             switched: None,
@@ -57,6 +60,8 @@ impl Epochs {
         let gone = before.members().iter().filter(|it| voters.key(it.id).is_none());
         self.left.extend(gone.map(|it| (it.id.0, (header.next_epoch, header.height))));
         self.voters.push(voters);
+        let turns = self.turns.last().zip(block.batch.change.as_ref());
+        self.turns.extend(turns.and_then(|(turns, change)| change.next(turns)));
         self.settings.push((version, limits));
     }
 
@@ -76,6 +81,18 @@ impl Epochs {
     #[must_use]
     pub fn voters(&self, epoch: Epoch) -> &Arc<MemberKeys> {
         self.voters.get(epoch.0 as usize).unwrap_or_else(|| self.newest())
+    }
+
+    /// PBFT's primary in a view of an epoch that has begun.
+    pub(crate) fn primary(&self, epoch: Epoch, view: View) -> Option<u16> {
+        self.proposer(epoch, Sequence(0), view)
+    }
+
+    /// Tendermint's proposer in a round of an epoch that has begun.
+    pub(crate) fn proposer(&self, epoch: Epoch, height: Sequence, round: View) -> Option<u16> {
+        let Membership { first, members, .. } = self.turns.get(usize::try_from(epoch.0).ok()?)?;
+        let turn = u128::from(*first) + u128::from(height.0) + u128::from(round.0);
+        Some(members[(turn % members.len() as u128) as usize].id.0)
     }
 
     /// The voters of the newest epoch.

@@ -23,15 +23,18 @@ mod encodings;
 mod epochs;
 mod exactly_once;
 mod forwards;
+pub mod goals;
 mod governance;
 pub mod keeping;
 pub(crate) mod key_roles;
 mod leaving;
 pub mod liveness;
 mod monotonic;
+pub(crate) mod pbft;
 pub(crate) mod proofs;
 mod quorum_reads;
-pub(super) mod raft;
+pub(crate) mod raft;
+pub(crate) mod receipt_facts;
 mod receipts;
 pub(crate) mod registry;
 mod rejoins;
@@ -67,7 +70,7 @@ use conclave_crypto::PublicKey;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signature;
 use conclave_engines::durability_gate::JournalWrite;
-use conclave_engines::engine::{JournalKey, Reject};
+use conclave_engines::engine::{JournalKey, Reject, To};
 use conclave_engines::pbft::message::Message as PbftMessage;
 use conclave_engines::tendermint::message::Message as TendermintMessage;
 use conclave_ledger::executor::Executed;
@@ -86,6 +89,7 @@ use conclave_protocol::membership::{Genesis, Membership};
 use conclave_protocol::message::{Batch, BlockHeader, CheckpointCertificate, SignedRequest};
 use conclave_protocol::outcome;
 use conclave_protocol::protocols::EngineKind;
+use conclave_protocol::receipt::{AnyReceipt, Facts};
 use conclave_protocol::statements::certificate::Statement;
 use conclave_protocol::statements::prepared::PreparedCertificate;
 use conclave_protocol::table::StorageError;
@@ -129,6 +133,14 @@ pub enum Fact<'a> {
     },
     /// A replica that is no traitor sends this.
     Sent { replica: u16, message: AnyMessage<'a> },
+    /// The same, to these peers, while its disk holds this journal and its stable checkpoint has this height.
+    Leaves {
+        replica: u16,
+        to: To,
+        message: AnyMessage<'a>,
+        stable: Sequence,
+        journal: &'a JournalDisk,
+    },
     /// A replica of Tendermint that is no traitor sends a proposal or vote, while its disk holds this journal.
     Voted {
         replica: u16,
@@ -262,6 +274,8 @@ pub enum Fact<'a> {
         called: u64,
         is_signed: bool,
     },
+    /// A verifier that has only the genesis takes these facts from a true receipt.
+    Verified { receipt: &'a AnyReceipt, facts: &'a Facts },
     /// A correct client has accepted these epochs and settings.
     Follows { client: u16, chain: &'a EpochChain, settings: &'a Settings },
     /// A correct client found a replica lying.
@@ -341,6 +355,11 @@ impl Roles {
     /// Replicas that lie, and those whose disks were ever lost.
     pub(crate) fn unreliable(&self) -> impl Iterator<Item = u16> + '_ {
         self.traitors.union(&self.forgetful).copied()
+    }
+
+    /// Whether this replica keeps to the protocol, and its disks have always held what it wrote.
+    pub(crate) fn is_reliable(&self, replica: u16) -> bool {
+        self.is_correct(replica) && !self.forgetful.contains(&replica)
     }
 
     /// Whether this replica is correct and its ledger is undamaged.
@@ -460,6 +479,7 @@ group! {
     ExecutionChecks {
         exactly_once: exactly_once::ExactlyOnce,
         governance: governance::Governance,
+        receipt_facts: receipt_facts::ReceiptFacts,
         registry: registry::StoredRegistry,
         revisions: revisions::Revisions,
         seals: seals::Seals,
@@ -483,8 +503,18 @@ group! {
         signatures: signatures::OneSignature,
         acknowledged: acknowledged::Acknowledged,
         receipts: receipts::Receipts,
+        receipt_facts: receipt_facts::ReceiptFacts,
         quorum_reads: quorum_reads::QuorumReads,
         accountability: accountability::Accountability,
+    }
+}
+
+group! {
+    /// The rules about what a replica of PBFT may send.
+    PbftChecks {
+        journal: pbft::journal::Journaled,
+        phases: pbft::phases::Phases,
+        view_changes: pbft::view_changes::ViewChanges,
     }
 }
 
@@ -495,6 +525,7 @@ group! {
         rounds: tendermint::rounds::Rounds,
         turns: tendermint::starvation::Turns,
         journal: tendermint::journal::Journaled,
+        steps: tendermint::steps::Steps,
     }
 }
 
@@ -503,6 +534,8 @@ group! {
     RaftChecks {
         election_safety: raft::election_safety::ElectionSafety,
         pre_vote: raft::pre_vote::PreVote,
+        voting: raft::voting::Voting,
+        replication: raft::replication::Replication,
         append_only: raft::append_only::AppendOnly,
         log_matching: raft::log_matching::LogMatching,
         leader_completeness: raft::leader_completeness::LeaderCompleteness,
@@ -518,6 +551,7 @@ pub struct Checks {
     roles: Roles,
     groups: Vec<Box<dyn Group>>,
     violation: Option<Violation>,
+    missed_goal: Option<Violation>,
 }
 
 impl Checks {
@@ -530,21 +564,28 @@ impl Checks {
         } else {
             groups.push(Box::new(RaftChecks::default()));
         }
-        if roles.protocol == EngineKind::Tendermint {
-            groups.push(Box::new(TendermintChecks::default()));
+        match roles.protocol {
+            EngineKind::Pbft => groups.push(Box::new(PbftChecks::default())),
+            EngineKind::Tendermint => groups.push(Box::new(TendermintChecks::default())),
+            EngineKind::Raft => {}
         }
-        Self { roles, groups, violation: None }
+        Self { roles, groups, violation: None, missed_goal: None }
     }
 
     /// The checks of one ledger's execution.
     pub(crate) fn of_execution(roles: Roles) -> Self {
-        Self { roles, groups: vec![Box::new(ExecutionChecks::default())], violation: None }
+        Self {
+            roles,
+            groups: vec![Box::new(ExecutionChecks::default())],
+            violation: None,
+            missed_goal: None,
+        }
     }
 
     /// No checks at all.
     #[must_use]
     pub fn none(roles: Roles) -> Self {
-        Self { roles, groups: Vec::new(), violation: None }
+        Self { roles, groups: Vec::new(), violation: None, missed_goal: None }
     }
 
     /// The roles.
@@ -580,9 +621,17 @@ impl Checks {
         }
     }
 
-    /// Records that a property did not hold, unless another one was broken before.
+    /// Records that a property did not hold or a goal was missed, unless another one was before.
     pub fn report(&mut self, property: &'static str, what: String, now: u64) {
-        self.violation.get_or_insert(Violation { property, what, at: now });
+        let first =
+            if goals::is_goal(property) { &mut self.missed_goal } else { &mut self.violation };
+        first.get_or_insert(Violation { property, what, at: now });
+    }
+
+    /// The first goal of speed that was missed.
+    #[must_use]
+    pub fn missed_goal(&self) -> Option<&Violation> {
+        self.missed_goal.as_ref()
     }
 
     /// The first property that did not hold.

@@ -46,7 +46,9 @@ pub struct Hunt {
 
 impl Hunt {
     fn has_enough(&self, found: &HuntResult) -> bool {
-        found.findings.len() >= if self.stop_at_first { 1 } else { FINDINGS_MAX }
+        let is_caught = self.options.mistake.is_some() && found.slow_seeds > 0;
+        (self.stop_at_first && is_caught)
+            || found.findings.len() >= if self.stop_at_first { 1 } else { FINDINGS_MAX }
     }
 }
 
@@ -70,6 +72,10 @@ pub struct HuntResult {
     pub traces: u128,
     /// The seeds that failed, in their order.
     pub findings: Vec<Finding>,
+    /// The first seeds that missed a goal of speed, in their order.
+    pub missed_goals: Vec<Finding>,
+    /// The number of all such seeds.
+    pub slow_seeds: u64,
     /// The marks that were reached.
     pub coverage: Coverage,
     /// The virtual time of all runs, seconds.
@@ -81,6 +87,12 @@ pub struct HuntResult {
 }
 
 impl HuntResult {
+    /// The seeds that failed, and then those that missed a goal.
+    #[must_use]
+    pub fn all_findings(&self) -> Vec<&Finding> {
+        self.findings.iter().chain(&self.missed_goals).collect()
+    }
+
     /// Seeds in a second of real time.
     #[must_use]
     pub fn seeds_per_second(&self) -> f64 {
@@ -100,6 +112,7 @@ pub fn hunt(hunt: &Hunt, progress: &(dyn Fn(&HuntResult) + Sync)) -> HuntResult 
     });
     let mut found = found.into_inner();
     found.findings.sort_by_key(|finding| finding.seed);
+    found.missed_goals.sort_by_key(|finding| finding.seed);
     found.elapsed = began.elapsed();
     found
 }
@@ -140,6 +153,12 @@ fn work(
         found.elapsed = began.elapsed();
         if let Some(violation) = violation {
             found.findings.push(Finding { seed, violation });
+        }
+        found.slow_seeds += u64::from(outcome.missed_goal.is_some());
+        if let Some(violation) =
+            outcome.missed_goal.filter(|_| found.missed_goals.len() < FINDINGS_MAX)
+        {
+            found.missed_goals.push(Finding { seed, violation });
         }
         progress(&found);
     }

@@ -90,8 +90,10 @@ pub fn search(mistake: &'static Mistake, stored: Option<u64>, seeds_max: u64) ->
         let shape = &mistake.shapes[seed as usize % mistake.shapes.len()];
         searched.seeds += 1;
         let outcome = run::seed(seed, &shape.options(Some(mistake.name)));
-        let Some(violation) = outcome.violation else { continue };
-        if run::seed(seed, &shape.options(None)).violation.is_some() {
+        let found = Vec::from_iter([outcome.violation, outcome.missed_goal].into_iter().flatten());
+        let expected = found.iter().find(|it| mistake.seen_by.contains(&it.property));
+        let Some(violation) = expected.or(found.first()).cloned() else { continue };
+        if run::seed(seed, &shape.options(None)).finding().is_some() {
             searched.unclean.push(seed);
             continue;
         }

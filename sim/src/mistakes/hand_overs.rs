@@ -1,13 +1,15 @@
 //! The mistakes in planned stops, transfers and the yielding of far leaders.
 
-use super::unequal::of;
-use super::{Mistake, RunShape, mistake};
-use crate::check::keeping;
+use super::unequal::{of, of_tendermint};
+use super::{FAULTS, Mistake, RunShape, mistake};
+use crate::check::goals::{HANDS_OVER, LEADS_FROM_NEAR};
+use crate::check::{keeping, pbft};
+use crate::plan::StoryChoice;
 use crate::plan::Unequal::{
     AbruptRestart, FarLeader, FeignedDistance, HastyRestart, LateNomination, NamedLeader,
     RollingRestart, Transfer,
 };
-use crate::world::unequal::{ALL_VOTE, HANDS_OVER, KEEPS_LEADER, LEADS_FROM_NEAR, NAMED_LEADS};
+use crate::world::unequal::{KEEPS_LEADER, NAMED_LEADS};
 use conclave_protocol::protocols::EngineKind;
 
 pub(super) const ALL: &[Mistake] = &[
@@ -18,40 +20,45 @@ pub(super) const ALL: &[Mistake] = &[
         &[of(AbruptRestart)],
     ),
     mistake(
-        "unwitnessed-stop-counts",
-        "a backup leaves the view alone, for a stop of the primary that its peers have not seen",
-        &[ALL_VOTE],
+        "suspect-not-journaled",
+        "a replica that restarts forgets the SUSPECT for which a peer has left the view",
+        &[pbft::journal::NAME],
         &[of(HastyRestart)],
     ),
     mistake(
-        "stop-counts-as-suspect",
-        "a backup takes the primary's stop for part of a quorum, and leaves the view alone",
-        &[ALL_VOTE],
-        &[of(HastyRestart)],
+        "suspect-is-withdrawn",
+        "a replica that has left the view stays alone, because the others have no reason any more",
+        &["catching up"],
+        &[RunShape {
+            story: StoryChoice::Story("forgotten-suspect"),
+            replicas: Some(4),
+            calm: true,
+            ..FAULTS
+        }],
     ),
     mistake(
         "stopped-proposer-awaited",
         "the turn of a replica that has stopped costs a timeout",
         &[HANDS_OVER],
-        &[RunShape { protocol: EngineKind::Tendermint, ..of(RollingRestart) }],
+        &[of_tendermint(RollingRestart)],
     ),
     mistake(
         "return-announced-late",
         "a replica that has caught up proposes while others still skip its turns",
         &[HANDS_OVER],
-        &[RunShape { protocol: EngineKind::Tendermint, ..of(RollingRestart) }],
+        &[of_tendermint(RollingRestart)],
     ),
     mistake(
         "return-without-quorum",
         "a replica gets its turns back from the first peer that reaches it, while the others skip them",
         &[HANDS_OVER],
-        &[RunShape { protocol: EngineKind::Tendermint, ..of(RollingRestart) }],
+        &[of_tendermint(RollingRestart)],
     ),
     mistake(
         "returning-replica-waits-to-fetch",
         "a replica that has started waits before it fetches a few missing blocks",
         &[HANDS_OVER],
-        &[RunShape { protocol: EngineKind::Tendermint, ..of(RollingRestart) }],
+        &[of_tendermint(RollingRestart)],
     ),
     mistake(
         "missing-successor-awaited",

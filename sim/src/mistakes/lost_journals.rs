@@ -1,7 +1,7 @@
 //! The mistakes in echoing the survivors, or adopting their log, after too many lost journals.
 
 use super::{FAULTS, Mistake, RunShape, mistake};
-use crate::check::echoes;
+use crate::check::{echoes, raft};
 use crate::plan::Length;
 use crate::world::adoption::KEPT;
 use crate::world::lost_journals::{OLD_DISKS, REJOIN};
@@ -69,7 +69,7 @@ pub(super) const ALL: &[Mistake] = &[
     mistake(
         "raft-adoptions-share-a-term",
         "a second adoption of the same log uses the terms of the first",
-        &["log matching", "election safety"],
+        &[raft::voting::NAME, "log matching", "election safety"],
         &[RAFT],
     ),
     mistake(

@@ -31,6 +31,7 @@ mod voters;
 use super::application::Workload;
 use super::check::callers;
 use super::plan::{Attackers, Options, StoryChoice, Switch};
+use crate::check::{pbft, raft};
 use crate::plan::{Length, Unequal};
 use crate::wish::Wish;
 use conclave_protocol::protocols::{EngineKind, Relative};
@@ -174,10 +175,6 @@ const fn told(story: &'static str) -> RunShape {
 /// Nobody lies and nothing fails; a client may send old requests again.
 const PEACE: &[RunShape] =
     &[RunShape { calm: true, ..FAULTS }, RunShape { calm: true, ..with("backup-replayer") }];
-
-/// The primary proposes changes without end, and nothing else goes wrong.
-const LED: RunShape =
-    RunShape { story: StoryChoice::Story("liar-leads"), calm: true, ..with("change-pipeliner") };
 
 const fn with(attack: &'static str) -> RunShape {
     RunShape { attack: Who::Named(attack), ..SEED }
@@ -333,31 +330,31 @@ const ALL: &[Mistake] = &[
     mistake(
         "lower-view-certificate-preferred",
         "of two certificates for a slot the one of the lower view wins",
-        &["agreement", "durability"],
+        &[pbft::view_changes::NAME, "agreement", "durability"],
         &[told("two-certificates")],
     ),
     mistake(
         "gap-left-open",
         "NEW-VIEW proposes nothing where no certificate is",
-        &["liveness"],
+        &[pbft::view_changes::NAME, "liveness"],
         ANY,
     ),
     mistake(
         "o-not-recomputed",
         "a backup believes the O of NEW-VIEW",
-        &["agreement", "durability"],
+        &[pbft::phases::NAME, pbft::view_changes::NAME, "agreement", "durability"],
         &[with("new-view-liar")],
     ),
     mistake(
         "prepared-left-out-of-view-change",
         "VIEW-CHANGE names no prepared batch",
-        &["durability", "agreement"],
+        &[pbft::view_changes::NAME, "durability", "agreement"],
         ANY,
     ),
     mistake(
         "certificates-dropped-on-entering-a-view",
         "certificates do not survive a change of views",
-        &["durability", "agreement", "accountability"],
+        &[pbft::view_changes::NAME, "durability", "agreement", "accountability"],
         ANY,
     ),
     mistake(
@@ -421,12 +418,6 @@ const ALL: &[Mistake] = &[
         &[SEED],
     ),
     mistake(
-        "request-clock-stands",
-        "no request timer runs while anything decided is not executed, a change that is awaited among it",
-        &["liveness"],
-        &[RunShape { replicas: Some(4), ..LED }],
-    ),
-    mistake(
         "laggards-not-helped",
         "STATUS is read and not answered",
         &["catching up", "liveness"],
@@ -441,19 +432,19 @@ const ALL: &[Mistake] = &[
     mistake(
         "commit-before-certificate-durable",
         "COMMIT leaves before its certificate is on the disk",
-        &["accountability", "durability"],
+        &[pbft::journal::NAME, "accountability", "durability"],
         ANY,
     ),
     mistake(
         "certificate-not-journaled",
         "the prepared certificate is never written",
-        &["accountability", "durability"],
+        &[pbft::journal::NAME, "accountability", "durability"],
         ANY,
     ),
     mistake(
         "vote-before-reservation",
         "PRE-PREPARE and PREPARE leave before their reservation is on the disk",
-        &["accountability", "one signature for one slot"],
+        &[pbft::journal::NAME, "accountability", "one signature for one slot"],
         ANY,
     ),
     mistake(
@@ -483,7 +474,7 @@ const ALL: &[Mistake] = &[
     mistake(
         "view-change-not-durable",
         "VIEW-CHANGE is sent before it is journaled",
-        &["one signature for one slot", "accountability"],
+        &[pbft::journal::NAME, "one signature for one slot", "accountability"],
         ANY,
     ),
     mistake(
@@ -495,7 +486,7 @@ const ALL: &[Mistake] = &[
     mistake(
         "new-view-not-durable",
         "votes are cast in a view whose NEW-VIEW is not on the disk",
-        &["one signature for one slot", "accountability"],
+        &[pbft::journal::NAME, "one signature for one slot", "accountability"],
         ANY,
     ),
     mistake(
@@ -556,7 +547,7 @@ const ALL: &[Mistake] = &[
     mistake(
         "epoch-start-not-durable",
         "an epoch is voted in whose start is not on the disk",
-        &["one signature for one slot", "accountability", "recovery"],
+        &[pbft::journal::NAME, "one signature for one slot", "accountability", "recovery"],
         ANY,
     ),
     mistake(
@@ -682,25 +673,31 @@ const ALL: &[Mistake] = &[
     mistake(
         "raft-vote-not-durable",
         "a replica forgets with its power that it voted",
-        &["recovery", "election safety", "log matching"],
+        &[raft::voting::NAME, "recovery", "election safety", "log matching"],
         RAFT,
     ),
     mistake(
         "raft-term-not-durable",
         "a replica forgets with its power which term it has heard of",
-        &["election safety", "log matching", "leader completeness", "recovery"],
+        &[raft::voting::NAME, "election safety", "log matching", "leader completeness", "recovery"],
         RAFT,
     ),
     mistake(
         "raft-vote-sent-before-durable",
         "messages of a term leave before its record is on the disk",
-        &["election safety", "log matching", "leader completeness"],
+        &[raft::voting::NAME, "election safety", "log matching", "leader completeness"],
         RAFT,
     ),
     mistake(
         "raft-appended-before-durable",
         "a follower acknowledges entries that its disk does not hold",
-        &["leader completeness", "state machine safety", "liveness", "catching up"],
+        &[
+            raft::replication::NAME,
+            "leader completeness",
+            "state machine safety",
+            "liveness",
+            "catching up",
+        ],
         RAFT,
     ),
     mistake(
@@ -718,7 +715,7 @@ const ALL: &[Mistake] = &[
     mistake(
         "raft-vote-for-a-shorter-log",
         "a replica votes for a candidate that lacks entries",
-        &["leader completeness"],
+        &[raft::voting::NAME, "leader completeness"],
         RAFT,
     ),
     mistake(
@@ -730,19 +727,19 @@ const ALL: &[Mistake] = &[
     mistake(
         "raft-elected-by-too-few",
         "a candidate leads with one vote too few",
-        &["election safety", "log matching", "leader completeness"],
+        &[raft::voting::NAME, "election safety", "log matching", "leader completeness"],
         RAFT,
     ),
     mistake(
         "raft-committed-on-too-few",
         "an entry is committed on one replica too few",
-        &["leader completeness"],
+        &[raft::replication::NAME, "leader completeness"],
         RAFT,
     ),
     mistake(
         "raft-earlier-term-committed",
         "an entry of an earlier term is committed by counting",
-        &["leader completeness"],
+        &[raft::replication::NAME, "leader completeness"],
         FIGURE_8,
     ),
     mistake(
@@ -772,7 +769,7 @@ const ALL: &[Mistake] = &[
     mistake(
         "raft-earlier-reply-counted",
         "a leader counts a follower's reply of an earlier term",
-        &["leader completeness"],
+        &[raft::replication::NAME, "leader completeness"],
         OLD_REPLIES,
     ),
     mistake(

@@ -1,7 +1,10 @@
 //! The mistakes in proofs of rows and in anchors.
 
+use super::authority::GOVERNANCE;
 use super::members::QUIET;
+use super::rights::DRAWN;
 use super::{Mistake, RunShape, mistake};
+use crate::check::receipt_facts;
 use crate::world::browsing;
 
 const PROVEN: &[&str] = &[browsing::NAME];
@@ -33,6 +36,30 @@ pub(super) const ALL: &[Mistake] = &[
         "a state before a call proves the application's version",
         PROVEN,
         &[RunShape { application: Some("probe"), ..QUIET }],
+    ),
+    mistake(
+        "version-of-the-whole-block",
+        "a receipt names a version that was deployed later in the call's block",
+        GOVERNANCE,
+        DRAWN,
+    ),
+    mistake(
+        "version-of-a-failed-deployment",
+        "a receipt names a version whose deployment failed",
+        GOVERNANCE,
+        DRAWN,
+    ),
+    mistake(
+        "time-of-the-checkpoint",
+        "a receipt without attestations dates its request at the checkpoint",
+        &[receipt_facts::NAME],
+        DRAWN,
+    ),
+    mistake(
+        "proven-value-is-as-old-as-its-key",
+        "the proof of a value gives the block that created the key as that of its last change",
+        &[receipt_facts::NAME],
+        DRAWN,
     ),
     mistake(
         "invented-past-anchored",

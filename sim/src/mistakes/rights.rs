@@ -4,7 +4,7 @@ use super::authority::GOVERNANCE;
 use super::{Mistake, RunShape, SEED, mistake};
 use crate::check::{registry, store};
 
-const DRAWN: &[RunShape] = &[RunShape { requests: true, ..SEED }];
+pub(super) const DRAWN: &[RunShape] = &[RunShape { requests: true, ..SEED }];
 
 pub(super) const ALL: &[Mistake] = &[
     mistake(

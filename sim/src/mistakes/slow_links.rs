@@ -2,12 +2,11 @@
 
 use super::{FAULTS, Mistake, RunShape, mistake, with};
 use crate::check::copies;
+use crate::check::goals::FEW_TRANSFERS;
 use crate::client::wiretap::FEW_RESENDS;
 use crate::plan::Switch;
 use crate::world::slow_links::{LIARS_RAISE_NOTHING, OVERLOAD_LEAVES};
 use conclave_protocol::protocols::EngineKind;
-
-const STUCK: &[&str] = &["liveness", "catching up", copies::NAME];
 
 /// The links are slow, and nothing else is wrong.
 const SLOW: &[RunShape] = &[PBFT, RunShape { protocol: EngineKind::Tendermint, ..PBFT }];
@@ -16,9 +15,9 @@ const PBFT: RunShape = RunShape { slow_links: Switch::Always, calm: true, ..FAUL
 pub(super) const ALL: &[Mistake] = &[
     mistake(
         "timeout-never-learned",
-        "timeouts stop growing at eight times their base",
-        STUCK,
-        SLOW,
+        "the timeout never doubles",
+        &["liveness"],
+        &[RunShape { hasty: true, ..FAULTS }],
     ),
     mistake(
         "one-leader-raises-timeout",
@@ -33,27 +32,15 @@ pub(super) const ALL: &[Mistake] = &[
         &[RunShape { calm: true, replicas: Some(7), ..with("split-rejoiner") }],
     ),
     mistake(
-        "quick-decision-lowers-timeout",
-        "a small request that is decided quickly resets the learned timeout",
-        STUCK,
-        SLOW,
-    ),
-    mistake(
         "crashed-leader-gets-learned-timeout",
         "a leader without a connection is waited for as long as a slow one",
-        &["liveness"],
+        &[FEW_TRANSFERS],
         SLOW,
     ),
     mistake(
         "copy-follows-original",
         "a batch or request is sent again while it is still in flight",
         &[copies::NAME],
-        SLOW,
-    ),
-    mistake(
-        "large-requests-always-first",
-        "small requests share the fate of a large one that does not fit the timeout yet",
-        STUCK,
         SLOW,
     ),
     mistake(

@@ -2,8 +2,8 @@
 
 use super::{FAULTS, Mistake, RunShape, Who, mistake, told, with};
 use crate::check::proofs;
-use crate::check::tendermint::starvation;
-use crate::plan::{Length, Switch};
+use crate::check::tendermint::{starvation, steps};
+use crate::plan::Length;
 use crate::story::rounds::{PROMPT, THRIFTY};
 use conclave_protocol::protocols::EngineKind;
 
@@ -26,15 +26,6 @@ const fn against(attack: &'static str) -> RunShape {
 /// Up to two liars of seven pass the lead to each other.
 const NEIGHBOURS: RunShape =
     RunShape { replicas: Some(7), length: Length::Short, ..against("turn-rejoiner") };
-
-/// A liar replays old requests into slow batches, and clients do nothing but write.
-const REPLAYED: RunShape = RunShape {
-    calm: false,
-    hasty: true,
-    changes: Switch::Never,
-    coordination: Switch::Never,
-    ..against("turn-rejoiner")
-};
 
 const SPLICED: &[RunShape] = &[
     against("splicer"),
@@ -72,12 +63,6 @@ pub(super) const ALL: &[Mistake] = &[
         "liars may end each epoch before a correct replica orders what waits",
         &[starvation::NAME],
         &[NEIGHBOURS],
-    ),
-    mistake(
-        "replayed-opening-displaces-a-new-one",
-        "a liar that replays an old OpenSession keeps a new one with the same count from being ordered",
-        &["liveness"],
-        &[REPLAYED],
     ),
     mistake(
         "rejoins-keep-the-lead",
@@ -167,7 +152,7 @@ pub(super) const ALL: &[Mistake] = &[
     mistake(
         "reserved-round-voted-again",
         "a replica proposes and prevotes in a round 0 that it finds reserved",
-        &["one signature for one slot"],
+        &[steps::NAME, "one signature for one slot"],
         &[steered("dark-round")],
     ),
     mistake(

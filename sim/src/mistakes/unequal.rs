@@ -1,17 +1,22 @@
 //! The mistakes that only unequal clients and members show.
 
 use super::{Mistake, RunShape, SEED, mistake};
+use crate::check::goals::{
+    FEW_TRANSFERS, RETURNS_QUICKLY, SHARES_OVERLOAD, TIMEOUTS_RECOVER, USES_CAPACITY,
+};
 use crate::plan::Unequal::{
-    self, Calls, Clients, Drip, FalseAlarm, Far, Junk, Needed, OneReplyShort, Pauses, SlowMember,
-    SlowPeer,
+    self, Calls, Clients, FalseAlarm, Far, Junk, LargeValue, Needed, OneReplyShort, Pauses,
+    Replays, SlowMember, SlowPeer, Trickle,
 };
-use crate::world::unequal::{
-    KEEPS_LEADER, RETURNS_QUICKLY, SHARES_OVERLOAD, TIMEOUTS_RECOVER, USES_CAPACITY,
-};
+use crate::world::unequal::KEEPS_LEADER;
 use conclave_protocol::protocols::EngineKind;
 
 pub(super) const fn of(unequal: Unequal) -> RunShape {
     RunShape { unequal: Some(unequal), ..SEED }
+}
+
+pub(super) const fn of_tendermint(unequal: Unequal) -> RunShape {
+    RunShape { protocol: EngineKind::Tendermint, ..of(unequal) }
 }
 
 pub(super) const ALL: &[Mistake] = &[
@@ -52,6 +57,30 @@ pub(super) const ALL: &[Mistake] = &[
         &[of(Far)],
     ),
     mistake(
+        "replays-take-turns",
+        "a liar's replays take the turns of the clients that once sent them",
+        &[USES_CAPACITY],
+        &[of_tendermint(Replays), of(Replays)],
+    ),
+    mistake(
+        "replayed-opening-displaces-a-new-one",
+        "a liar that replays an old OpenSession keeps a new one with the same count from being ordered",
+        &["liveness", USES_CAPACITY],
+        &[of_tendermint(Replays), of(Replays)],
+    ),
+    mistake(
+        "bytes-earn-no-time",
+        "leaders fail until the timeout has doubled often enough for a large request",
+        &[FEW_TRANSFERS],
+        &[of_tendermint(LargeValue), of(LargeValue)],
+    ),
+    mistake(
+        "any-bytes-earn-time",
+        "a liar leads for as long as it sends bytes",
+        &[USES_CAPACITY],
+        &[of_tendermint(Trickle), of(Trickle)],
+    ),
+    mistake(
         "link-is-never-slow",
         "a member fetches copies although the transfers of f+1 peers have been slow",
         &[RETURNS_QUICKLY],
@@ -80,12 +109,6 @@ pub(super) const ALL: &[Mistake] = &[
         "a quick peer seems slow, because some of its batches were here already",
         &[RETURNS_QUICKLY],
         &[of(SlowPeer)],
-    ),
-    mistake(
-        "dripped-bytes-buy-time",
-        "a peer that drips bytes is waited for like one that sends",
-        &[RETURNS_QUICKLY],
-        &[of(Drip)],
     ),
     mistake(
         "one-slow-peer-is-awaited",

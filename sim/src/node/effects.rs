@@ -410,6 +410,8 @@ impl<E: Simulated> Node<E> {
         }
         let said = E::said(message);
         fabric.saw(&Fact::Sent { replica, message: said });
+        let (stable, journal) = (process.status.stable, &self.journal);
+        fabric.check(&Fact::Leaves { replica, to, message: said, stable, journal });
         match said {
             AnyMessage::Pbft(message) => self.commits_itself(fabric, to, message),
             AnyMessage::Tendermint(message) => self.votes_in_round(fabric, to, message),

@@ -342,13 +342,12 @@ impl<E: Simulated> Node<E> {
         self.process.as_ref().and_then(|process| process.ended.clone())
     }
 
-    /// Whether it runs, has nothing to fetch, and votes in this view, which is the highest in which any replica votes,
-    /// or waits in a later one. It waits there if the replicas that asked for that view with it lost their
-    /// VIEW-CHANGEs; its own still counts the next time that a replica asks for the view.
+    /// Whether it runs, has nothing to fetch, and votes in this view, which is the highest in which any replica votes. If it `may_wait`,
+    /// it may also be in a later one.
     #[must_use]
-    pub fn is_settled(&self, view: u64) -> bool {
+    pub fn is_settled(&self, view: u64, may_wait: bool) -> bool {
         self.process.as_ref().is_some_and(|process| {
-            let waits = process.status.view > view && !process.status.is_rejoining();
+            let waits = may_wait && process.status.view > view && !process.status.is_rejoining();
             let votes = process.status.normal && process.status.view == view;
             (votes || waits) && self.follows()
         })

@@ -14,9 +14,9 @@ pub struct LossPlan {
     pub at: u64,
     /// It chooses the victims and what their operators do.
     pub random: Random,
-    /// Whether a second loss follows the repair.
-    pub again: bool,
-    /// Whether the disks of the first loss return with it.
+    /// The further losses, each of which follows the repair of the one before.
+    pub further_losses: u64,
+    /// Whether disks of earlier losses return with them.
     pub disks_return: bool,
 }
 
@@ -38,5 +38,7 @@ pub(super) fn add(plan: &mut Plan) {
     let (again, disks_return) = (random.chance(500), random.chance(500));
     // A replica of Raft that has forgotten its votes cannot be told from one that is behind.
     let disks_return = disks_return && plan.protocol.rejoins();
-    plan.lost_journals = Some(LossPlan { at, random, again, disks_return });
+    let more = Random::new(plan.seed ^ u64::from_le_bytes(*b"third...")).below(3);
+    let further_losses = if again { 1 + more } else { 0 };
+    plan.lost_journals = Some(LossPlan { at, random, further_losses, disks_return });
 }

@@ -83,6 +83,14 @@ pub enum Unequal {
     FeignedDistance,
     /// Long after it has handed over, a former primary nominates another successor
     LateNomination,
+    /// Batches hold one request, and a liar keeps forwarding the old requests of idle clients
+    Replays,
+    /// One value needs many timeouts to reach all replicas; with Tendermint a liar is silent in its turns
+    LargeValue,
+    /// Only small requests wait, and a liar that leads sends a frame that never ends in place of its proposals
+    Trickle,
+    /// A batch holds one request, over a hundred wait, and a liar wastes its turns
+    LongQueue,
 }
 
 impl Unequal {
@@ -97,9 +105,15 @@ impl Unequal {
             | Self::FeignedDistance
             | Self::LateNomination => protocol == EngineKind::Pbft,
             Self::Transfer | Self::FarLeader | Self::NamedLeader => !protocol.rotates(),
-            Self::SlowPeer | Self::Drip | Self::Junk | Self::Needed | Self::Far => {
-                protocol != EngineKind::Raft
-            }
+            Self::SlowPeer
+            | Self::Drip
+            | Self::Junk
+            | Self::Needed
+            | Self::Far
+            | Self::Replays
+            | Self::LargeValue
+            | Self::Trickle
+            | Self::LongQueue => protocol != EngineKind::Raft,
             _ => true,
         }
     }

@@ -64,6 +64,10 @@ pub(super) fn add(plan: &mut Plan) {
     let mut random = Random::new(plan.seed ^ u64::from_le_bytes(*b"slow lnk"));
     let bytes_per_ms = *random.pick(&[125, 250, 1_250]);
     let value_bytes = *random.pick(&[64 << 10, 256 << 10, 1 << 20]);
+    // Below the minimum rate the timeout has to double. A generator of its own leaves the other runs as they are.
+    let is_crawling = Random::new(plan.seed ^ u64::from_le_bytes(*b"crawling")).chance(150);
+    let (bytes_per_ms, value_bytes) =
+        if is_crawling { (30, 160 << 10) } else { (bytes_per_ms, value_bytes) };
     plan.bandwidth = Some(Bandwidth { bytes_per_ms, value_bytes });
     plan.limits =
         Limits { rejoin_interval_ms: plan.limits.rejoin_interval_ms, ..Limits::default() };

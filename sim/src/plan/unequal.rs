@@ -24,6 +24,10 @@ pub(crate) const OVERLOAD_ENDS: u64 = 4 * SECOND;
 pub(crate) const SLOW_BYTES_PER_MS: u64 = 250;
 const WRITTEN_BYTES: u64 = 50_000;
 
+/// The large value, and the uplink of each host beside it.
+const LARGE_VALUE_BYTES: usize = 500_000;
+pub(crate) const UPLINK_BYTES_PER_MS: u64 = 125;
+
 /// When a member leaves, and when it returns.
 const LEAVES: u64 = 2 * SECOND;
 pub(crate) const RETURNS: u64 = 22 * SECOND;
@@ -126,6 +130,37 @@ fn add_load(plan: &mut Plan, unequal: Unequal, random: &mut Random) {
             plan.faults.push((SETTLED, Fault::Transfer { place: Some(1) }));
             (plan.heal_at, plan.tick) = (NOMINATES_LATE + 3 * SECOND, 20_000);
             plan.clients = vec![steady(2 * plan.heal_at / SECOND, SECOND / 2, 4, 0)];
+        }
+        Unequal::Replays => {
+            plan.traitors.push((3, vec!["request-replayer"]));
+            (plan.conditions.delay, plan.limits.batch_requests_max) = ((DELAY, DELAY), 1);
+            // Tendermint has only one batch in flight, and needs longer for the first requests.
+            let seconds = if plan.protocol.rotates() { 7 } else { 4 };
+            (plan.heal_at, plan.tick) = (seconds * SECOND, 20_000);
+            // The next process opens its session with the same count as the one that the liar replays.
+            plan.faults.push((2 * DELAY, Fault::ClientRestart { client: 0 }));
+            plan.clients = vec![steady(2, random.between(1, 100) * 1_000, 1, 0); 9];
+            plan.clients[0] = steady(plan.heal_at / (SECOND / 2), SECOND / 2, 1, 0);
+        }
+        Unequal::LargeValue => {
+            if plan.protocol.rotates() {
+                plan.traitors.push((random.below(4) as u16, vec!["silent-primary"]));
+            }
+            // The client sends four copies and a leader three. A timeout that had to double first would take minutes.
+            let transfers = 8 * LARGE_VALUE_BYTES as u64 / UPLINK_BYTES_PER_MS * 1_000;
+            (plan.heal_at, plan.tick) = (transfers + 4 * SECOND, 20_000);
+            let large = steady(1, 1_000, 1, LARGE_VALUE_BYTES);
+            plan.clients = vec![large, steady(30, random.between(500, 1_000) * 1_000, 1, 0)];
+        }
+        Unequal::LongQueue => {
+            plan.traitors.push((random.below(4) as u16, vec!["silent-primary"]));
+            (plan.heal_at, plan.tick, plan.limits.batch_requests_max) = (SECOND, 50_000, 1);
+            plan.clients = vec![steady(40, 1_000, 40, 0); 3];
+        }
+        Unequal::Trickle => {
+            plan.traitors.push((0, vec!["dripper"]));
+            (plan.heal_at, plan.tick) = (SETTLED, 20_000);
+            plan.clients = vec![steady(8, random.between(400, 600) * 1_000, 1, 0)];
         }
         Unequal::Pauses => {
             let length = random.between(3 * SECOND, 4 * SECOND);

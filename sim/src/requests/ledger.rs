@@ -1,10 +1,12 @@
 //! An executor on memory, and the models that judge each of its blocks.
 
 use super::describing::{describe, describe_result, describe_sender};
+use super::receipts::Receipts;
 use crate::application::{Model, Workload};
 use crate::check::store::Reference;
-use crate::check::{Checks, Fact, Roles};
+use crate::check::{Checks, Fact, Roles, receipt_facts};
 use crate::coverage::kinds;
+use crate::random::Random;
 use crate::structure::decode;
 use crate::trace::Trace;
 use crate::{keys, world};
@@ -32,6 +34,9 @@ pub const READS: &str = "reads equal ordered requests";
 /// The time for the model of the store, microseconds. Votes on leases are drawn too, so none may count as early.
 const AFTER_ALL_LEASES: u64 = u64::MAX / 2;
 
+/// The blocks from one checkpoint to the next.
+const CHECKPOINT_INTERVAL: u64 = 30;
+
 pub(super) struct Ledger {
     pub genesis: Arc<Genesis>,
     pub cluster: Digest,
@@ -43,6 +48,7 @@ pub(super) struct Ledger {
     pub now: Timestamp,
     pub store: Reference,
     application: Model,
+    receipts: Option<Receipts>,
     checks: Checks,
     trace: Trace,
     requests: u64,
@@ -67,6 +73,7 @@ impl Ledger {
             store: Reference::new(false, false),
             application: Model::new(&workload, &genesis.organizations, seed),
             checks: Checks::of_execution(Roles::new(Arc::clone(&genesis), [].into(), 0)),
+            receipts: Receipts::of(&genesis),
             requests: 0,
             genesis,
             workload,
@@ -112,12 +119,16 @@ impl Ledger {
             }
             _ => None,
         };
-        let batch = Arc::new(Batch::new(self.now, change.is_some(), change, requests));
         let (sequence, epoch) = (self.executor.height().next(), self.roster.epoch);
+        let is_checkpoint = change.is_some() || sequence.0.is_multiple_of(CHECKPOINT_INTERVAL);
+        let batch = Arc::new(Batch::new(self.now, is_checkpoint, change, requests));
         let block = self.executor.execute(Committed { sequence, epoch, batch, proof: Vec::new() });
         let block = block.expect("memory can be written").expect("the program has every version");
         self.record(&block);
         self.judge(&block);
+        if let Some(receipts) = &mut self.receipts {
+            receipts.follow(&block, &self.storage, self.checks.roles());
+        }
         if let Some((read, is_known)) = read {
             self.judge_read(
                 &read,
@@ -133,10 +144,29 @@ impl Ledger {
         self.see(&Fact::Advised { sender, inquiry, found });
     }
 
+    /// After a checkpoint, shows the models what receipts of some requests and the proof of this key state.
+    pub(super) fn prove(&mut self, key: &[u8], random: &mut Random) {
+        let Some(receipts) = &mut self.receipts else { return };
+        for receipt in &receipts.draw(key, &self.headers, self.checks.roles(), random) {
+            let judged = match &receipt.verify(&self.genesis, &[]) {
+                Ok(facts) => {
+                    let fact = Fact::Verified { receipt, facts };
+                    self.see(&fact);
+                    self.store.see(&fact, self.checks.roles(), AFTER_ALL_LEASES)
+                }
+                Err(error) => Err((receipt_facts::NAME, format!("a true one is refused: {error}"))),
+            };
+            if let Err((property, what)) = judged {
+                self.report(property, what);
+            }
+        }
+    }
+
     pub(super) fn outcome(mut self) -> world::RunOutcome {
         self.trace.flush();
         world::RunOutcome {
             violation: self.checks.violation().cloned(),
+            missed_goal: None,
             hash: self.trace.hash(),
             marks: simulation::take_marks(),
             time: self.time(),

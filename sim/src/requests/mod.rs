@@ -13,13 +13,17 @@
 //! | `store`        | the forms of transactions, store calls and votes on leases |
 //! | `governance`   | the forms of notices, motions and changes of clients       |
 //! | `applications` | the forms of deployments, calls and inquiries              |
+//! | `affected`     | puts requests around a change of governance that affects them |
+//! | `receipts`     | makes receipts of requests, and proofs of values           |
 //! | `seals`        | the forms of generations and published keys                |
 
+mod affected;
 mod applications;
 mod describing;
 mod draw;
 mod governance;
 mod ledger;
+mod receipts;
 mod seals;
 mod sessions;
 mod store;
@@ -50,14 +54,19 @@ pub(crate) fn play(seed: u64, protocol: EngineKind, trace: Option<Box<dyn Write>
     let (topics, mut sessions) = (Topic::mix(&mut random), Sessions::default());
     let mut keys_made = 0;
     while ledger.height() < BLOCKS && !ledger.has_violation() {
+        let key = Draw { random: &mut random, ledger: &ledger, keys_made: &mut keys_made }.key(b"");
+        ledger.prove(&key, &mut random);
         let mut draw = Draw { random: &mut random, ledger: &ledger, keys_made: &mut keys_made };
         if let Some(change) = draw.change() {
             ledger.execute(Some(change), Vec::new());
             continue;
         }
         let (asker, inquiry) = (draw.any_key(), draw.inquiry());
-        let drawn =
-            Vec::from_iter((0..draw.pick(&[1, 1, 2, 4, 8])).flat_map(|_| draw.requests(&topics)));
+        let drawn = (0..draw.pick(&[1, 1, 2, 4, 8])).flat_map(|_| {
+            let requests = draw.requests(&topics);
+            draw.with_affected(requests)
+        });
+        let drawn = Vec::from_iter(drawn);
         let block = ledger.execute(None, sessions.sign(drawn, &ledger, &mut random));
         sessions.follow(&block);
         ledger.inquire(asker, &inquiry);

@@ -11,6 +11,7 @@ mod damage_below_a_gap;
 mod elections;
 mod figure_8;
 mod forgets_twice;
+mod forgotten_suspect;
 mod liar_leads;
 pub(super) mod narrow_window;
 mod newer_snapshot;
@@ -139,6 +140,7 @@ pub(crate) const UNDRAWN: &[StoryEntry] = &[
     split_ledgers::TALE,
     narrow_window::TALE,
     closed_session::TALE,
+    forgotten_suspect::TALE,
 ];
 
 /// All stories of Raft. Long seeds draw the first only.

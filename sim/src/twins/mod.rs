@@ -31,7 +31,7 @@ pub mod choice;
 pub mod hunt;
 
 use super::check::{Checks, Fact, Roles, Violation};
-use super::engine::Simulated;
+use super::engine::{AnyMessage, Simulated};
 use super::fabric::{Conditions, Event, Fabric, Frame, Votes};
 use super::node::{Node, Speed};
 use super::random::Random;
@@ -282,6 +282,8 @@ impl<E: Simulated> TwinsStage<E> {
             for from in 0..self.processes.len() {
                 if self.linked(at, from) {
                     let from = self.processes[from].node.id;
+                    let sent = Fact::Sent { replica: from, message: AnyMessage::Pbft(&message) };
+                    self.checks.see(&sent, now);
                     self.act(at, now, |node, fabric| node.peer_frame(fabric, from, &bytes));
                 }
             }

@@ -22,7 +22,7 @@ use conclave_protocol::epoch_chain::{EpochChain, EpochLink};
 use conclave_protocol::frames::browse_wire::{BlockEntry, Query, Reply};
 use conclave_protocol::membership::{Genesis, Member};
 use conclave_protocol::message::BlockHeader;
-use conclave_protocol::receipt::Receipt;
+use conclave_protocol::receipt::{AnyReceipt, Facts, Receipt};
 use conclave_protocol::state_proof::ProvenState;
 use conclave_protocol::types::{ClientId, Epoch, RequestPosition, Sequence, Timestamp};
 
@@ -46,6 +46,8 @@ pub(super) struct Visitor {
     pins: Vec<Receipt>,
     states: Vec<ProvenState>,
     tamperer: Option<Tamperer>,
+    /// The true receipts of the present visit, with their facts.
+    verified: Vec<(AnyReceipt, Facts)>,
 }
 
 impl Visitor {
@@ -62,6 +64,7 @@ impl Visitor {
             pins: Vec::new(),
             states: Vec::new(),
             tamperer,
+            verified: Vec::new(),
         })
     }
 
@@ -76,6 +79,9 @@ impl Visitor {
         let sound: Vec<_> = nodes.iter().filter(|it| it.is_up() && roles.is_sound(it.id)).collect();
         if let Err(what) = self.look(fabric, &sound) {
             fabric.checks.report(NAME, what, fabric.now);
+        }
+        for (receipt, facts) in &self.verified.split_off(0) {
+            fabric.check(&Fact::Verified { receipt, facts });
         }
     }
 
@@ -115,8 +121,8 @@ impl Visitor {
         node: &Node<E>,
         tip: Sequence,
     ) -> Result<(), String> {
-        let mut prover =
-            Prover { roles, chain: &self.chain, node, tamperer: self.tamperer.as_mut() };
+        let (tamperer, verified) = (self.tamperer.as_mut(), &mut self.verified);
+        let mut prover = Prover { roles, chain: &self.chain, node, tamperer, verified };
         prover.prove_values(&mut self.random)?;
         prover.check_lowest_anchor()?;
         for _ in 0..RECEIPTS_PER_VISIT {
@@ -205,8 +211,12 @@ impl Visitor {
         };
         let epochs = self.chain.links_before(header.epoch).to_vec();
         let receipt = Receipt { header, attestations, epochs, ..bare };
-        let verified = receipt.verify_against(genesis, &self.pins);
-        verified.map_err(|error| format!("the receipt of block {height} is refused: {error}"))?;
+        let pins = Vec::from_iter(self.pins.iter().cloned().map(AnyReceipt::Attested));
+        let attested = AnyReceipt::Attested(receipt.clone());
+        let facts = attested.verify(genesis, &pins);
+        let facts =
+            facts.map_err(|error| format!("the receipt of block {height} is refused: {error}"))?;
+        self.verified.push((attested, facts));
         reached!("a browser makes a receipt");
         self.tamperer.iter_mut().try_for_each(|it| it.attested(roles, &receipt))?;
         if let Some(pin) = self.pins.iter().find(|pin| pin.header.height > height.next()) {

@@ -4,7 +4,8 @@
 //! Every property has to hold across the loss. A lying survivor may block the rejoin, and may hide a block for which no correct
 //! survivor has voted. So with liars the loss waits until there is no such block, and the run may end without a rejoin.
 //!
-//! Half of the runs go on after the repair: journals are lost again, or the disks of the first loss return in place of the new ones.
+//! Half of the runs go on after the repair: up to three times journals are lost again, or the disks of any earlier loss return in
+//! place of the new ones.
 
 use super::World;
 use crate::check::Fact;
@@ -33,7 +34,7 @@ const AIMING: u64 = 150_000;
 /// The time between two turns of the operators, microseconds.
 const TURN: u64 = 50_000;
 
-/// The time after the faults within which the next replica has to rejoin, in timeouts.
+/// The time after the faults within which the next replica has to rejoin, in units of the bound of liveness.
 const TIMEOUTS_MAX: u64 = 400;
 
 /// The time after the faults for which liars may block the rejoin before the run ends, microseconds.
@@ -50,13 +51,19 @@ pub(super) struct LostJournals {
     aftermath: Aftermath,
 }
 
-/// The second loss, if the run has one.
-enum Aftermath {
-    None,
-    /// It follows the first repair. These are the disks of the first loss, if they are to return.
-    Planned(Option<BTreeMap<u16, OldDisks>>),
-    /// It has begun, and these disks return with it.
-    Begun(BTreeMap<u16, OldDisks>),
+/// The losses after the first.
+struct Aftermath {
+    /// How many have begun, and how many are still to come.
+    begun: u64,
+    left: u64,
+    /// The disks that each replica has lost, the oldest first, in a run in which they may return.
+    disks: Option<BTreeMap<u16, Vec<OldDisks>>>,
+}
+
+impl Aftermath {
+    fn has_disks_of(&self, id: u16) -> bool {
+        self.disks.as_ref().is_some_and(|it| it.contains_key(&id))
+    }
 }
 
 enum JournalLossStage {
@@ -77,12 +84,9 @@ enum JournalLossStage {
 }
 
 impl LostJournals {
-    pub(super) fn new(LossPlan { at, random, again, disks_return }: LossPlan) -> Self {
-        let aftermath = if again {
-            Aftermath::Planned(disks_return.then(BTreeMap::new))
-        } else {
-            Aftermath::None
-        };
+    pub(super) fn new(LossPlan { at, random, further_losses, disks_return }: LossPlan) -> Self {
+        let disks = disks_return.then(BTreeMap::new);
+        let aftermath = Aftermath { begun: 0, left: further_losses, disks };
         Self { stage: JournalLossStage::Before, due: at, random, aftermath }
     }
 
@@ -135,7 +139,7 @@ impl<E: Simulated> World<E> {
                 (stage, now + TURN)
             }
             JournalLossStage::Aiming(_) if now >= due + 10 * AIMING => {
-                let has_lost = matches!(aftermath, Aftermath::Begun(_));
+                let has_lost = aftermath.begun > 0;
                 (JournalLossStage::Over(if has_lost { now } else { 0 }), u64::MAX)
             }
             JournalLossStage::Aiming(_) => (stage, due),
@@ -144,12 +148,12 @@ impl<E: Simulated> World<E> {
             }
             JournalLossStage::Over(_) | JournalLossStage::Abandoned => (stage, u64::MAX),
         };
-        let (stage, due) = match (stage, &mut aftermath) {
-            (JournalLossStage::Over(1..), Aftermath::Planned(disks)) => {
-                aftermath = Aftermath::Begun(disks.take().unwrap_or_default());
+        let (stage, due) = match stage {
+            JournalLossStage::Over(1..) if aftermath.left > 0 => {
+                (aftermath.begun, aftermath.left) = (aftermath.begun + 1, aftermath.left - 1);
                 (JournalLossStage::Before, now + random.below(AIMING))
             }
-            (stage, _) => (stage, due),
+            stage => (stage, due),
         };
         self.lost_journals = Some(LostJournals { stage, due, random, aftermath });
     }
@@ -159,8 +163,9 @@ impl<E: Simulated> World<E> {
         let (n, quorum) = self.voters_and_quorum();
         let mut voters = Vec::from_iter(self.voters().filter(|it| it.traitor.is_none()));
         // A replica that has lost data already is no survivor.
-        let returns = |id| matches!(aftermath, Aftermath::Begun(disks) if disks.contains_key(id));
-        voters.sort_by_cached_key(|node| (!node.is_faulty(), !returns(&node.id), random.draw()));
+        voters.sort_by_cached_key(|it| {
+            (!it.is_faulty(), !aftermath.has_disks_of(it.id), random.draw())
+        });
         let mut victims = Vec::from_iter(voters.iter().map(|node| node.id));
         let fewest = n - quorum + 1;
         let most = match (E::PROTOCOL.rejoins(), &self.changing) {
@@ -198,25 +203,18 @@ impl<E: Simulated> World<E> {
     fn lose(&mut self, victims: &[u16], aftermath: &mut Aftermath, random: &mut Random) {
         let now = self.fabric.now;
         reached!("too many journals are lost");
-        if let Aftermath::Begun(_) = aftermath {
+        if aftermath.begun > 0 {
             reached!("journals are lost a second time");
         }
         self.fabric.trace.line(now, format_args!("the journals of {victims:?} are lost"));
         for &id in victims {
             self.crash(id);
-            if let Aftermath::Begun(disks) = aftermath
-                && let Some(old) = disks.remove(&id)
-            {
+            let old = self.exchange_disks(id, aftermath, random);
+            if let Some(old) = old {
                 self.mount_old_disks(id, old);
                 continue;
             }
             let node = &mut self.nodes[usize::from(id)];
-            if let Aftermath::Planned(Some(disks)) = aftermath
-                && !node.is_faulty()
-                && self.fabric.checks.roles().is_sound(id)
-            {
-                disks.insert(id, (node.journal.clone(), node.ledger.copy()));
-            }
             // An independent replica could not make up for the blocks that the survivors lack.
             let may_refetch = !node.home.is_independent
                 || (self.fabric.checks.roles().forgetful.iter().all(|it| victims.contains(it))
@@ -239,6 +237,27 @@ impl<E: Simulated> World<E> {
             self.strike(Fault::Blackout { down: 20_000 });
         }
         self.strike(Fault::Mend);
+    }
+
+    /// Keeps the disks that this replica loses now, and mostly takes those of any earlier loss to put in their place.
+    fn exchange_disks(
+        &self,
+        id: u16,
+        aftermath: &mut Aftermath,
+        random: &mut Random,
+    ) -> Option<OldDisks> {
+        let (disks, node) = (aftermath.disks.as_mut()?, &self.nodes[usize::from(id)]);
+        let old = disks.get(&id).filter(|_| random.chance(700)).map(|all| {
+            let generation = random.index(all.len());
+            if generation > 0 {
+                reached!("the disks of a later loss return");
+            }
+            (all[generation].0.clone(), all[generation].1.copy())
+        });
+        if !node.is_faulty() && self.fabric.checks.roles().is_sound(id) {
+            disks.entry(id).or_default().push((node.journal.clone(), node.ledger.copy()));
+        }
+        old
     }
 
     fn begin_rejoining(&self, mut victims: Vec<u16>, random: &mut Random) -> JournalLossStage {
@@ -306,16 +325,13 @@ impl<E: Simulated> World<E> {
             })
         {
             reached!("all replicas have rejoined after too many lost journals");
-            self.learned_ms = self.learned_timeout_ms();
+            self.begin_waits();
             return JournalLossStage::Over(now);
         }
         if lost.len() >= quorum || (has_liars && waited > BLOCKED) {
             return self.abandon();
         }
-        if waited
-            > TIMEOUTS_MAX * self.patience * self.timeout().max(self.learned_ms * 1000)
-                + self.ahead_ms * 1000
-        {
+        if waited > (TIMEOUTS_MAX * self.bound().unit_ms() + self.ahead_ms) * 1000 {
             self.report_waiters(REJOIN, &format!("{lost:?} have not rejoined"));
         }
         for id in 0..self.fabric.n {

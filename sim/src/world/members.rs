@@ -79,9 +79,6 @@ impl<E: Simulated> World<E> {
                 None => self.consent(id, first, LeftBehind::Anybody),
             }
         }
-        // Each epoch begins with another primary, which may be a liar or a replica that is just starting.
-        self.patience *= 2;
-        self.f = self.f.max(1);
         self.fabric.links.connect_only_known();
         self.fabric.schedule(0, Event::Turn);
         self.changing = Some(Changing {
@@ -195,8 +192,8 @@ impl<E: Simulated> World<E> {
 
     /// How many replicas may be faulty in every epoch that has a say, and in those that the operators work towards.
     pub(super) fn tolerated(&self) -> usize {
-        let Some(changing) = &self.changing else { return self.f };
         let (chronicle, faults) = (&self.fabric.chronicle, self.fabric.genesis.faults());
+        let Some(changing) = &self.changing else { return faults.of(chronicle.fewest_voters).f() };
         let next = changing.operators.fewest_voters(chronicle);
         // An old copy of a disk can take a replica back into any earlier epoch.
         let fewest =

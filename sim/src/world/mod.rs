@@ -2,7 +2,7 @@
 //!
 //! A run has two phases. First the faults come, and safety must hold. Then everything heals: links carry, correct
 //! replicas run, clocks are nearly right; attackers go on. Every correct client's request must be answered within
-//! [`liveness::bound_ms`], and every correct replica must catch up.
+//! the [bound](crate::check::liveness), and every correct replica must catch up.
 
 pub(crate) mod adoption;
 pub(crate) mod browsing;
@@ -14,11 +14,11 @@ mod proof_queries;
 mod quiet;
 pub(crate) mod seals;
 pub(crate) mod slow_links;
-mod slow_primaries;
 mod strikes;
 mod tampering;
 pub(crate) mod unequal;
 mod waiters;
+mod waits;
 
 use self::browsing::Visitor;
 use self::lost_journals::LostJournals;
@@ -26,11 +26,11 @@ use self::members::Changing;
 use self::past::PastReader;
 use self::seals::Sealing;
 use self::slow_links::SlowRun;
-use self::slow_primaries::SlowPrimaries;
+use self::waits::Waits;
 use super::adversary::{self, HostileClient, Make, Traitor};
 use super::check::keeping::{self, Stability};
-use super::check::store::{GOES_ON, Reference};
-use super::check::{Checks, Fact, Roles, Violation, linearizable, liveness};
+use super::check::store::Reference;
+use super::check::{Checks, Fact, Roles, Violation, linearizable};
 use super::client::Client;
 use super::engine::Simulated;
 use super::fabric::{Conditions, Event, Fabric};
@@ -64,17 +64,6 @@ const AFTER_HEALING: u64 = 2;
 /// Time between two checks whether the run is over, microseconds.
 const WATCH: u64 = 20_000;
 
-/// Time that replicas may take to catch up, beside the liveness bound, milliseconds. A transfer asks a silent peer for
-/// three seconds, and a Rejoin may have to wait for its own interval and for that of another replica.
-const CATCH_UP_MS: u64 = 20_000;
-
-/// Factor by which the bounds of liveness are longer where every sync takes as long as a timeout: timeouts have to grow
-/// first, in some runs more than once.
-const PATIENCE: u64 = 8;
-
-/// The same where replicas prune: one that the others need may first have to find out that its blocks do not come.
-const PRUNING_PATIENCE: u64 = 5;
-
 /// The longest time for which a run goes on after its faults, unless slow links or its liveness bound need more. Microseconds.
 const END: u64 = 120_000_000;
 
@@ -92,6 +81,8 @@ const TRAITOR_TICK: u64 = 10_000;
 pub struct RunOutcome {
     /// The first property that did not hold.
     pub violation: Option<Violation>,
+    /// The first [goal of speed](crate::check::goals) that was missed.
+    pub missed_goal: Option<Violation>,
     /// The hash of everything that happened.
     pub hash: u128,
     /// Marks that were reached, and how often.
@@ -106,6 +97,14 @@ pub struct RunOutcome {
     pub answered: u64,
     /// A description of all replicas at the end.
     pub state: String,
+}
+
+impl RunOutcome {
+    /// The violation, or else the missed goal.
+    #[must_use]
+    pub fn finding(&self) -> Option<&Violation> {
+        self.violation.as_ref().or(self.missed_goal.as_ref())
+    }
 }
 
 /// A running cluster.
@@ -139,14 +138,9 @@ pub struct World<E: Simulated = Pbft> {
     /// By how much a clock was ahead at most, milliseconds. The ledger's time may be ahead by as much, and a Rejoin
     /// waits until the clocks have reached it.
     ahead_ms: u64,
-    f: usize,
-    /// The bounds of liveness are this many times as long.
-    patience: u64,
-    slow_primaries: SlowPrimaries,
+    waits: Waits,
     slow: Option<SlowRun>,
     unequal: Option<Unequal>,
-    /// The longest timeout that a correct replica had learned when the faults ended, milliseconds.
-    learned_ms: u64,
     /// When the run has to be over, microseconds.
     end: u64,
     /// Whether a view may change at present.
@@ -176,13 +170,12 @@ impl<E: Simulated> World<E> {
     where
         E: HasStories,
     {
-        let f = plan.f();
-        let slow_primaries = slow_primaries::<E>(&plan);
+        let waits = Waits::of(&plan);
         let overload_after = crate::plan::stability::overload_after(&plan);
         let stability = Stability::of(&plan);
         let (is_quiet, has_only_a_story) = (plan.is_quiet(), plan.has_only_a_story());
         let (slow, has_only_liars) = (SlowRun::of(&plan), slow_links::has_only_liars(&plan));
-        let end = plan.heal_at + END + slow.as_ref().map_or(0, |it| 4 * it.added_ms(true) * 1000);
+        let end = plan.heal_at + END;
         let Plan { n, limits, tick, speeds, skews, paces, conditions, faults, .. } = plan;
         let connections = plan.clients.len() + plan.hostile.len();
         let mut genesis = genesis::<E>(n, connections as u16, limits);
@@ -271,12 +264,9 @@ impl<E: Simulated> World<E> {
             has_only_a_story,
             skews,
             ahead_ms: 0,
-            f,
-            patience: if plan.retentions.is_empty() { 1 } else { PRUNING_PATIENCE },
-            slow_primaries,
+            waits,
             slow,
             unequal: plan.unequal,
-            learned_ms: 0,
             end,
             stability,
             overload_after,
@@ -676,7 +666,7 @@ impl<E: Simulated> World<E> {
             self.fabric.schedule(after, Event::Start { id });
         }
         self.healed_at = Some(now);
-        self.learned_ms = self.learned_timeout_ms();
+        self.begin_waits();
         self.judge_windows();
         self.judge_unequal();
         self.clients.iter_mut().for_each(|it| it.heal(&mut self.fabric, &mut self.history));
@@ -694,48 +684,24 @@ impl<E: Simulated> World<E> {
         };
         let healed = healed.max(rejoined);
         let now = self.fabric.now;
-        // On slow links a learned timeout is as long as a transfer, and those are counted instead. Raft's has a cap,
-        // which the bound includes.
-        let is_counted = self.slow.is_some() || !self.fabric.genesis.faults().replicas_may_lie();
-        let learned_ms = if is_counted { 0 } else { self.learned_ms };
-        let base_ms = liveness::bound_ms(self.f, learned_ms.max(self.timeout() / 1000))
-            * self.patience
-            + if E::PROTOCOL.rotates() { self.junk_ms() } else { 0 };
-        let [small_ms, bound_ms] = [false, true]
-            .map(|large| base_ms + self.slow.as_ref().map_or(0, |it| it.added_ms(large)));
-        let all_answered_by = healed + bound_ms * 20 * 1000;
+        let catch_up = self.catch_up_ms() * 1000;
+        let all_answered_by = healed + 20 * catch_up;
         // `END` is for runs that no bound ends, and must not cut short one that keeps its bounds.
         if self.content_at.is_none() && self.changes_are_over() {
             self.end = self.end.max(all_answered_by);
         }
         self.watch_timeouts();
         self.watch_slow_links(healed);
-        self.watch_changes(healed, (bound_ms + CATCH_UP_MS + self.ahead_ms) * 1000);
+        self.watch_changes(healed, catch_up);
         // Every other change has to compete with requests until it is ordered. The rest have to wake an idle cluster.
         if self.fabric.chronicle.governance.pending.first().is_some_and(|it| it.number % 2 == 1)
             && self.clients.iter().all(Client::is_content)
         {
             self.ask_for(AFTER_HEALING);
         }
-        if let Some(leader) = self.followed_leader() {
-            self.slow_primaries.led(leader, now - WATCH, now, &self.fabric.chronicle);
-        }
-        for client in &self.clients {
-            // To open a session may take several requests, one after the other.
-            let bound_ms = if client.awaits_large() { bound_ms } else { small_ms };
-            let waits =
-                [(client.waits_since(), bound_ms), (client.opens_since(), bound_ms + CATCH_UP_MS)];
-            for (since, bound_ms) in waits {
-                let Some(since) = since else { continue };
-                let bound_ms = bound_ms + self.slow_primaries.excused_ms(since);
-                if liveness::overdue(since, healed, now, bound_ms) {
-                    let what = format!("c{} waits longer than {bound_ms} ms", client.index);
-                    return self.report_waiters("liveness", &what);
-                }
-            }
-        }
+        self.watch_waits();
         if self.content_at.is_none()
-            && self.watch_coordination(healed, bound_ms + CATCH_UP_MS)
+            && self.watch_coordination()
             && self.clients.iter().all(Client::is_content)
             && self.changes_are_over()
         {
@@ -743,10 +709,7 @@ impl<E: Simulated> World<E> {
         }
         match self.content_at {
             Some(since) if self.all_caught_up() && self.changes_are_over() => self.rest(since),
-            Some(since)
-                if now
-                    > since + (bound_ms + CATCH_UP_MS + self.ahead_ms + self.junk_ms()) * 1000 =>
-            {
+            Some(since) if now > since + catch_up => {
                 self.report_waiters("catching up", "a correct replica stays behind or silent");
             }
             None if now > all_answered_by && self.changes_are_over() => {
@@ -755,21 +718,6 @@ impl<E: Simulated> World<E> {
             Some(_) | None => {}
         }
         self.fabric.schedule(WATCH, Event::Watch);
-    }
-
-    /// Returns whether all clients have finished coordinating, and reports one that has waited longer than the bound.
-    fn watch_coordination(&mut self, healed: u64, bound_ms: u64) -> bool {
-        let (now, mut is_finished) = (self.fabric.now, true);
-        for client in &mut self.clients {
-            let Some((what, since)) = client.awaited(&self.fabric) else { continue };
-            is_finished = false;
-            let bound_ms = bound_ms + self.slow_primaries.excused_ms(since);
-            if liveness::overdue(since, healed, now, bound_ms) {
-                let what = format!("c{} waits longer than {bound_ms} ms for {what}", client.index);
-                self.fabric.checks.report(GOES_ON, what, now);
-            }
-        }
-        is_finished
     }
 
     /// Called once clients have had all answers since `since` and replicas have caught up. Some runs go on for as long
@@ -839,6 +787,7 @@ impl<E: Simulated> World<E> {
         let lines: Vec<String> = self.nodes.iter().map(Node::describe).collect();
         RunOutcome {
             violation: self.fabric.checks.violation().cloned(),
+            missed_goal: self.fabric.checks.missed_goal().cloned(),
             hash: self.fabric.trace.hash(),
             marks: simulation::take_marks(),
             time: self.fabric.now,
@@ -848,14 +797,6 @@ impl<E: Simulated> World<E> {
             state: lines.join("\n"),
         }
     }
-}
-
-/// A proposer that is slow loses its turn at the next height, so none counts where the replicas take turns.
-fn slow_primaries<E: Simulated>(plan: &Plan) -> SlowPrimaries {
-    let slow = plan.traitors.iter().filter(|(_, attacks)| {
-        !E::PROTOCOL.rotates() && attacks.contains(&adversary::slow_primary::NAME)
-    });
-    SlowPrimaries::new(slow.map(|(id, _)| *id))
 }
 
 fn genesis<E: Simulated>(n: u16, clients: u16, limits: Limits) -> Genesis {

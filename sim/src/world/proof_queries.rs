@@ -30,6 +30,8 @@ pub(super) struct Prover<'a, E: Simulated> {
     /// The replica that is asked.
     pub node: &'a Node<E>,
     pub tamperer: Option<&'a mut Tamperer>,
+    /// The true receipts that have verified, for the models.
+    pub verified: &'a mut Vec<(AnyReceipt, Facts)>,
 }
 
 impl<E: Simulated> Prover<'_, E> {
@@ -119,6 +121,7 @@ impl<E: Simulated> Prover<'_, E> {
         if facts.application.is_some() && height < receipt.header.height {
             return Err("a state before a call proves the application's version".to_owned());
         }
+        self.verified.push((made, Facts::Request(facts)));
         Ok(())
     }
 
@@ -172,6 +175,9 @@ impl<E: Simulated> Prover<'_, E> {
         let pins = Vec::from_iter(pins.iter().cloned().map(AnyReceipt::Attested));
         let read = AnyReceipt::from_json(&receipt.to_json());
         let facts = read.and_then(|it| it.verify(&self.roles.genesis, &pins));
-        facts.map_err(|error| format!("a true receipt of version 3 is refused: {error}"))
+        let facts =
+            facts.map_err(|error| format!("a true receipt of version 3 is refused: {error}"))?;
+        self.verified.push((receipt.clone(), facts.clone()));
+        Ok(facts)
     }
 }

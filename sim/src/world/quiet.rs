@@ -2,6 +2,7 @@
 //! without asking, and the leader has a lease.
 
 use super::World;
+use crate::check::goals::{CHANGES_QUICKLY, CLIENTS_FOLLOW};
 use crate::client::Client;
 use crate::engine::Simulated;
 use crate::node::Node;
@@ -21,7 +22,7 @@ impl<E: Simulated> World<E> {
         let Some(since) = waits.filter(|_| chronicle.governance.pending_count > 0) else { return };
         if self.fabric.now > since.max(chronicle.grew_at) + PAUSE_MAX {
             let what = format!("no block for {} ms, and nothing has failed", PAUSE_MAX / 1000);
-            self.report("writes pause briefly", what);
+            self.report(CHANGES_QUICKLY, what);
         }
     }
 
@@ -53,7 +54,7 @@ impl<E: Simulated> World<E> {
                 *at = now;
             } else if now > *at + NEWS_MAX {
                 let what = format!("c{} misses a change for {} ms", client.index, NEWS_MAX / 1000);
-                self.fabric.checks.report("clients follow changes", what, now);
+                self.fabric.checks.report(CLIENTS_FOLLOW, what, now);
             }
         }
     }

@@ -2,13 +2,14 @@
 //! timeout is learned only where it is needed.
 
 use super::{WATCH, World};
-use crate::check::copies;
+use crate::check::goals::{FEW_COPIES, FEW_TRANSFERS};
+use crate::check::liveness::overdue;
 use crate::client::Client;
 use crate::engine::Simulated;
 use crate::fault::Fault;
 use crate::node::Node;
-use crate::plan::Plan;
 use crate::plan::slow_links::Bandwidth;
+use crate::plan::{Plan, Unequal};
 use crate::random::Random;
 
 /// The name of the property that f liars leave the learned timeout at its base.
@@ -35,9 +36,6 @@ const COPIES_PER_ATTEMPT: u64 = 4;
 
 /// The rates at which liars send a frame that never ends: a drip, and one that passes for a slow link. Bytes a millisecond.
 pub(super) const JUNK_RATES: [u64; 2] = [1, 500];
-
-/// The longest time for which such a frame may hold up a fetch, milliseconds.
-const JUNK_MS: u64 = 30_000;
 
 /// The slow links of a run.
 pub(super) struct SlowRun {
@@ -73,8 +71,8 @@ impl SlowRun {
         })
     }
 
-    /// The time that the links add to the bound of liveness, for a small request or a large one.
-    pub(super) fn added_ms(&self, is_large: bool) -> u64 {
+    /// The goal for the wait of a small request or a large one, in a calm run.
+    fn goal_ms(&self, is_large: bool) -> u64 {
         let broadcasts = if is_large { 10 + 3 * self.lasting } else { 3 + self.lasting };
         broadcasts * self.broadcast_ms + GRACE_MS
     }
@@ -87,6 +85,7 @@ pub(super) fn has_only_liars(plan: &Plan) -> bool {
         && plan.hostile.is_empty()
         && !plan.hasty
         && plan.story.is_none()
+        && plan.unequal != Some(Unequal::LargeValue)
         && plan.lost_journals.is_none()
         && plan.members.is_none()
         && plan.speeds.iter().all(|speed| speed.checkpoint == 0)
@@ -108,11 +107,6 @@ impl<E: Simulated> World<E> {
         let liars = self.nodes.iter().filter(|node| node.traitor.is_some());
         let junk = |node: &Node<E>| Some((node.id, *JUNK_RATES.get(choice as usize)?));
         self.fabric.junk = liars.filter_map(junk).collect();
-    }
-
-    /// The time that these frames add to catching up, for which only Tendermint's clients may have to wait. A drip adds none.
-    pub(super) fn junk_ms(&self) -> u64 {
-        JUNK_MS * self.fabric.junk.values().filter(|rate| **rate > JUNK_RATES[0]).count() as u64
     }
 
     /// Reports a timeout that liars alone have raised.
@@ -149,7 +143,16 @@ impl<E: Simulated> World<E> {
         let sent = self.fabric.large_bytes;
         let is_due = slow.is_calm
             && slow.lasting == 0
-            && self.fabric.now > healed + slow.added_ms(false) * 1000;
+            && self.fabric.now > healed + slow.goal_ms(false) * 1000;
+        let (now, clients) = (self.fabric.now, self.clients.iter().filter(|_| slow.is_calm));
+        let mut waits =
+            clients.filter_map(|it| Some((it.writes_since()?, slow.goal_ms(it.awaits_large()))));
+        if let Some((_, goal_ms)) =
+            waits.find(|(since, goal_ms)| overdue(*since, healed, now, *goal_ms))
+        {
+            let what = format!("a write waits longer than {goal_ms} ms");
+            self.fabric.checks.report(FEW_TRANSFERS, what, now);
+        }
         if is_due && *slow.quiet_bytes.get_or_insert(sent) < sent {
             self.report(
                 OVERLOAD_LEAVES,
@@ -193,7 +196,7 @@ impl<E: Simulated> World<E> {
         let Some(crashed_at) = self.slow.as_ref().and_then(|slow| slow.crashed_at) else { return };
         let since = self.clients.iter().filter_map(|client| client.writes_since()).min();
         if since.is_some_and(|since| self.fabric.now > since.max(crashed_at) + FAILOVER_MS * 1000) {
-            self.report_waiters("liveness", "a crashed leader is not replaced in time");
+            self.report_waiters(FEW_TRANSFERS, "a crashed leader is not replaced in time");
         }
     }
 
@@ -207,7 +210,7 @@ impl<E: Simulated> World<E> {
             .line(self.fabric.now, format_args!("{values} large values were sent {sent} times"));
         let first = values * COPIES_PER_REPLICA * u64::from(self.fabric.n);
         if sent > first + self.fabric.views_left * COPIES_PER_ATTEMPT {
-            self.report(copies::NAME, format!("{values} large values were sent {sent} times"));
+            self.report(FEW_COPIES, format!("{values} large values were sent {sent} times"));
         }
     }
 }

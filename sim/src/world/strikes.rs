@@ -1,6 +1,6 @@
 //! The effects of faults on replicas, disks and links.
 
-use super::{PATIENCE, World};
+use super::World;
 use crate::check::{DISPUTES, Fact};
 use crate::engine::Simulated;
 use crate::fabric::Event;
@@ -224,7 +224,6 @@ impl<E: Simulated> World<E> {
                 *speed = Speed { sync, ledger: sync, ..*speed };
             }
             Fault::SlowForGood { sync } => {
-                self.patience = PATIENCE;
                 for node in &mut self.nodes {
                     node.rest = sync;
                     node.speed = Speed { sync, ..node.speed };

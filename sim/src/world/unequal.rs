@@ -1,26 +1,24 @@
-//! The properties of runs with unequal clients or members.
+//! The properties and goals of runs with unequal clients or members.
 
 use super::World;
 use super::slow_links::JUNK_RATES;
+use crate::check::goals::{
+    FEW_TRANSFERS, HANDS_OVER, LEADS_FROM_NEAR, RETURNS_QUICKLY, SHARES_OVERLOAD, TIMEOUTS_RECOVER,
+    USES_CAPACITY,
+};
 use crate::engine::Simulated;
 use crate::node::ExecutionCost;
 use crate::plan::Unequal;
 use crate::plan::unequal::{
     DELAY, FAR_DELAY, NOMINATES_LATE, OVERLOAD_ENDS, OVERSEAS, RETURNS, SECOND, SETTLED,
-    SLOW_BYTES_PER_MS,
+    SLOW_BYTES_PER_MS, UPLINK_BYTES_PER_MS,
 };
 use conclave_protocol::protocols::EngineKind;
 use std::ops::Range;
 
 /// The names of the properties.
-pub(crate) const USES_CAPACITY: &str = "no request waits while the cluster has capacity";
-pub(crate) const SHARES_OVERLOAD: &str = "a busy client delays others only briefly";
-pub(crate) const RETURNS_QUICKLY: &str = "a member catches up as fast as its link allows";
-pub(crate) const TIMEOUTS_RECOVER: &str = "timeouts return to normal";
 pub(crate) const KEEPS_LEADER: &str = "a leader is not replaced for its distance";
-pub(crate) const HANDS_OVER: &str = "a planned stop or transfer pauses writes only briefly";
 pub(crate) const ALL_VOTE: &str = "after planned stops all members vote again";
-pub(crate) const LEADS_FROM_NEAR: &str = "the lead moves to where the quorum is";
 pub(crate) const NAMED_LEADS: &str = "the successor that an operator has named leads";
 
 /// The most blocks by which a member that has caught up is behind.
@@ -48,7 +46,13 @@ impl<E: Simulated> World<E> {
             // A correct peer sends slowly too, so the member takes its own link for slow.
             Some(Unequal::Needed) => self.fabric.junk = [1, 2].map(|id| (id, JUNK_RATES[1])).into(),
             Some(Unequal::Far) => self.fabric.round_trip_ms = 2 * FAR_DELAY / 1000,
-            Some(Unequal::OneReplyShort) => self.fabric.junk = [(0, JUNK_RATES[1])].into(),
+            Some(Unequal::LargeValue) => {
+                self.fabric.junk.clear();
+                self.fabric.limit_bandwidth(UPLINK_BYTES_PER_MS);
+            }
+            Some(Unequal::OneReplyShort | Unequal::Trickle) => {
+                self.fabric.junk = [(0, JUNK_RATES[1])].into()
+            }
             Some(Unequal::AbruptRestart) => self.fabric.hands_over = false,
             Some(Unequal::FeignedDistance) => {
                 self.fabric.links.move_apart(0, last, OVERSEAS);
@@ -122,7 +126,31 @@ impl<E: Simulated> World<E> {
                 let (longest_ms, most_ms) = (self.longest_wait_ms(0), self.timeout() * 3 / 2_000);
                 self.expect_at_most(USES_CAPACITY, "the longest wait in ms", longest_ms, most_ms);
             }
-            None => {}
+            Some(Unequal::Replays) => {
+                // One replay may be in flight.
+                let now = self.fabric.now;
+                let median_ms = self.median_wait_ms(0, now - 5 * SECOND / 2..now - SECOND / 2);
+                self.expect_at_most(
+                    USES_CAPACITY,
+                    "the median in ms",
+                    median_ms,
+                    12 * DELAY / 1000,
+                );
+            }
+            Some(Unequal::LargeValue) => {
+                let waiting = u64::from(self.clients[0].awaits_large());
+                self.expect_at_most(
+                    FEW_TRANSFERS,
+                    "the large requests that still wait",
+                    waiting,
+                    0,
+                );
+            }
+            Some(Unequal::Trickle) => {
+                let (longest_ms, most_ms) = (self.longest_wait_ms(0), 2 * self.timeout() / 1000);
+                self.expect_at_most(USES_CAPACITY, "the longest wait in ms", longest_ms, most_ms);
+            }
+            Some(Unequal::LongQueue) | None => {}
         }
     }
 

@@ -3,6 +3,7 @@
 use super::World;
 use crate::engine::Simulated;
 use crate::node::Node;
+use conclave_protocol::protocols::EngineKind;
 
 impl<E: Simulated> World<E> {
     /// Reports a broken property of liveness, and names everybody who still waits.
@@ -36,12 +37,15 @@ impl<E: Simulated> World<E> {
         let statuses = self.correct_members().filter(is_voter).filter_map(Node::status);
         let view = statuses.filter(|it| it.normal).map(|it| it.view).max().unwrap_or(u64::MAX);
         let height = self.correct_members().filter_map(Node::height).max();
+        // With PBFT, a replica stays alone in a later view only if those that it has followed have lost their journals.
+        let may_wait =
+            E::PROTOCOL != EngineKind::Pbft || !self.fabric.checks.roles().forgetful.is_empty();
         self.correct_members().filter_map(move |node| {
             let what = if node.height().is_none() {
                 "its process to start"
             } else if !node.follows() {
                 "a state"
-            } else if is_voter(&node) && !node.is_settled(view) {
+            } else if is_voter(&node) && !node.is_settled(view, may_wait) {
                 "its vote in the newest view"
             } else if node.height() < height {
                 "blocks"
@@ -52,13 +56,8 @@ impl<E: Simulated> World<E> {
         })
     }
 
-    /// The leader of the newest view that a correct member has entered.
-    pub(super) fn followed_leader(&self) -> Option<u16> {
-        let entered = self.correct_members().filter_map(Node::status).filter(|it| it.normal);
-        entered.max_by_key(|it| (it.epoch, it.view))?.primary.map(|leader| leader.0)
-    }
-
-    fn correct_members(&self) -> impl Iterator<Item = &Node<E>> {
+    /// The replicas that are no liars, and that the ledger lists.
+    pub(super) fn correct_members(&self) -> impl Iterator<Item = &Node<E>> {
         self.nodes.iter().filter(|node| {
             let is_member = self.fabric.chronicle.replica(node.id).is_some();
             node.traitor.is_none() && !node.is_gone() && is_member

@@ -6,6 +6,7 @@ use super::serve_bulk::{serve_rows, serve_subtrees};
 use super::serve_parts::{serve, serve_blocks};
 use crate::blocks::{LedgerHandle, StateAt};
 use crate::storage::Storage;
+use conclave_crypto::simulation;
 use conclave_protocol::allowance::ByteRate;
 use conclave_protocol::quorum::Quorums;
 use conclave_protocol::table::StorageError;
@@ -15,8 +16,9 @@ use conclave_protocol::wire;
 use std::collections::BTreeMap;
 
 /// Bytes of state and blocks served to all peers together in a second. Each peer has an equal share, so that catching
-/// up does not starve agreement, and a peer that asks again and again does not starve the others.
-const SERVED_PER_SECOND_MAX: usize = 64 << 20;
+/// up does not starve agreement, and a peer that asks again and again does not starve the others. The simulator's is lower,
+/// so that its small ledgers reach it too.
+const SERVED_PER_SECOND_MAX: usize = if simulation::ENABLED { 1 << 20 } else { 64 << 20 };
 
 /// Subtrees and rows that are read in sequence cost a server far less, so it serves this many times as much of them.
 const SEQUENTIAL_FACTOR: usize = 2;

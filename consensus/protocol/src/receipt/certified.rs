@@ -158,6 +158,9 @@ impl CertifiedReceipt {
         let mut facts = RequestFacts::new(verified, genesis);
         facts.organization = self.organization(&checkpoint)?.or(facts.organization);
         facts.application = self.application(&checkpoint)?;
+        if mistake!("time-of-the-checkpoint") {
+            facts.receipt.timestamp = self.signed().timestamp;
+        }
         Ok(facts)
     }
 
@@ -216,6 +219,14 @@ impl CertifiedReceipt {
         }
         let call =
             RequestPosition { height: self.receipt.header.height, index: self.receipt.path.index };
+        if mistake!("version-of-the-whole-block") {
+            return Ok(runs
+                .into_iter()
+                .rfind(|run| run.succeeded && run.position.height <= call.height));
+        }
+        if mistake!("version-of-a-failed-deployment") {
+            return Ok(runs.into_iter().rfind(|run| run.position < call));
+        }
         Ok(runs.into_iter().rfind(|run| run.succeeded && run.position < call))
     }
 

@@ -7,6 +7,7 @@ use crate::kv::{KeyValue, Row};
 use crate::membership::Genesis;
 use crate::state_proof::{ProvenState, RowName, RowProof};
 use crate::transfer_target::TransferTarget;
+use conclave_crypto::mistake;
 
 /// A key's row, and what proves it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,13 +42,16 @@ impl ValueProof {
         let (block, attested_by) = certify(&chain, &self.checkpoint)?;
         let row = self.row.verify(&block, &RowName::Store(self.key.clone()));
         let row = row.map_err(ProofFault::Row)?.map(Row::parse).transpose();
-        let entry = row.map_err(|_| ProofFault::Encoding)?.map(|row| KeyValue {
+        let mut entry = row.map_err(|_| ProofFault::Encoding)?.map(|row| KeyValue {
             key: self.key.clone(),
             value: row.value.to_vec(),
             create_revision: row.create_height,
             mod_revision: row.mod_height,
             version: row.version,
         });
+        if mistake!("proven-value-is-as-old-as-its-key") {
+            entry.iter_mut().for_each(|it| it.mod_revision = it.create_revision);
+        }
         Ok(ValueFacts { key: self.key.clone(), entry, block, attested_by })
     }
 

@@ -9,7 +9,7 @@ use conclave_sim::application::Workload;
 use conclave_sim::check::Violation;
 use conclave_sim::hunt::mutants::{self, MutantShard, Searched};
 use conclave_sim::hunt::stored_seeds::StoredSeeds;
-use conclave_sim::hunt::{self, Hunt, HuntResult, Until};
+use conclave_sim::hunt::{self, Finding, Hunt, HuntResult, Until};
 use conclave_sim::mistakes::{self, Mistake};
 use conclave_sim::plan::{
     Attackers, Length, Options, Plan, RunKind, StoryChoice, Switch, Unequal, protocol_arguments,
@@ -414,8 +414,11 @@ fn hunt_unaided(mistakes: &[&'static Mistake], seeds: u64, jobs: usize) -> ExitC
         let found = hunt::hunt(&order, &|_| ());
         let seconds = found.elapsed.as_secs_f64() * jobs as f64;
         let without = Options { mistake: None, ..order.options };
-        let caught =
-            found.findings.first().filter(|it| run::seed(it.seed, &without).violation.is_none());
+        let caught = found
+            .all_findings()
+            .first()
+            .copied()
+            .filter(|it| run::seed(it.seed, &without).finding().is_none());
         match caught {
             Some(it) => {
                 print_line!("{name}: {seconds:.2} s, seed {}, {}", it.seed, it.violation.property);
@@ -548,6 +551,9 @@ fn run_one(seed: u64, setting: &Setting, trace: Option<PathBuf>) -> ExitCode {
         outcome.answered
     );
     print_line!("{}", outcome.state);
+    if let Some(missed) = &outcome.missed_goal {
+        print_line!("missed a goal of speed: {missed}");
+    }
     verdict(outcome.violation.as_ref())
 }
 
@@ -684,7 +690,7 @@ fn report(found: &HuntResult, order: &Hunt, setting: &Setting) -> ExitCode {
             if mark.required { " (required)" } else { "" }
         );
     }
-    for finding in &found.findings {
+    let show = |finding: &Finding| {
         print_line!("seed {}: {}", finding.seed, finding.violation);
         let mut options = setting.options();
         match RunKind::of(finding.seed, &options) {
@@ -693,6 +699,14 @@ fn report(found: &HuntResult, order: &Hunt, setting: &Setting) -> ExitCode {
             RunKind::Requests => options.requests = true,
         }
         print_line!("  conclave-sim run --seed {}{}", finding.seed, options.arguments());
+    };
+    if found.slow_seeds > 0 {
+        print_line!("{} seeds missed a goal of speed, which breaks no promise:", found.slow_seeds);
+        found.missed_goals.iter().for_each(show);
+    }
+    if !found.findings.is_empty() {
+        print_line!("these seeds broke a promise:");
+        found.findings.iter().for_each(show);
     }
     if found.findings.is_empty() {
         print_line!("no violations");

@@ -54,6 +54,11 @@ impl Clients {
         self.clients.get(key).map(|it| &it.entry)
     }
 
+    /// The organization of a key that is or was a client's.
+    pub(super) fn only_organization(&self, key: &ClientId) -> Option<&String> {
+        self.first_organizations.get(key)
+    }
+
     pub(super) fn owners(&self) -> impl Iterator<Item = ClientId> {
         self.owners.values().copied()
     }

@@ -6,6 +6,7 @@
 
 mod clients;
 mod owners;
+mod receipts;
 mod replicas;
 mod rights;
 mod seals;
@@ -29,7 +30,8 @@ use conclave_protocol::governance::{Motion, Notice, Operation, Reply, extended};
 use conclave_protocol::join::Join;
 use conclave_protocol::message::{BatchChange, SignedRequest};
 use conclave_protocol::outcome::Outcome;
-use conclave_protocol::types::{ClientId, Epoch, Sequence};
+use conclave_protocol::receipt::Facts;
+use conclave_protocol::types::{ClientId, Epoch, RequestPosition, Sequence};
 use conclave_protocol::version::ClusterVersion;
 use std::collections::BTreeMap;
 
@@ -46,6 +48,7 @@ pub(super) struct Governance {
     owners: Owners,
     proposals: BTreeMap<Digest, Proposal>,
     seals: seals::Seals,
+    past: receipts::Past,
     /// The digest of the part that a recovery writes next.
     due_part: Option<Digest>,
     /// The cluster's version, once it has switched.
@@ -68,6 +71,10 @@ impl Check for Governance {
                 self.block(executed, roles).map_err(|what| format!("block {}: {what}", self.judged))
             }
             Fact::Governed { registry, .. } => self.compare(registry),
+            Fact::Verified { receipt, facts: Facts::Request(facts) } => {
+                let only = self.clients.only_organization(&facts.receipt.request.client);
+                self.past.judge(receipt, facts, only)
+            }
             Fact::Advised { sender, inquiry, found } => self.judge_advice(sender, inquiry, found),
             _ => Ok(()),
         }
@@ -85,14 +92,20 @@ impl Governance {
         self.replicas.pass_time(self.now_ms);
         self.owners.pass_time(self.now_ms);
         self.settle();
-        for (index, (request, result)) in
-            block.batch.requests.iter().zip(&block.results).enumerate()
+        let at = |index| RequestPosition { height: block.header.height, index };
+        for (index, (request, result)) in (0..).zip(block.batch.requests.iter().zip(&block.results))
         {
             let at_index = |what| format!("request {index}: {what}");
             let Some(outcome) = decode(&result.outcome) else { continue };
             self.judge_rights(request, &outcome).map_err(at_index)?;
             if let Outcome::Executed(result) = outcome {
-                self.request(request, &result, epoch, roles).map_err(at_index)?;
+                let client = self.clients.get(&request.key().client);
+                self.past.note(
+                    at(index),
+                    (request, &result),
+                    client.map(|it| it.organization.clone()),
+                );
+                self.request(request, &result, (epoch, at(index)), roles).map_err(at_index)?;
                 self.settle();
             }
         }
@@ -102,6 +115,7 @@ impl Governance {
                     self.replicas = Replicas::of(&roles.genesis);
                 }
                 self.version = Some(switch.version);
+                self.past.switch(switch.version, at(0));
             }
             Some(BatchChange::Configure(configure)) => {
                 self.replicas.configure(configure, roles)?;
@@ -139,7 +153,7 @@ impl Governance {
         &mut self,
         request: &SignedRequest,
         result: &[u8],
-        epoch: Epoch,
+        (epoch, position): (Epoch, RequestPosition),
         roles: &Roles,
     ) -> Result<(), String> {
         let (sender, operations) = (request.key().client, request.operations().unwrap_or_default());
@@ -171,7 +185,12 @@ impl Governance {
             Reply::Voted { proposal, votes, quorum } => {
                 self.count(proposal, Some((votes as usize, quorum as usize)), epoch, roles)
             }
-            Reply::Deployed { proposal, .. } => self.count(proposal, None, epoch, roles),
+            Reply::Deployed { proposal, answer } => {
+                if answer.reply.is_ok() {
+                    self.note_deployment(proposal, position, epoch, roles);
+                }
+                self.count(proposal, None, epoch, roles)
+            }
             _ => Ok(()),
         }
     }

@@ -4,7 +4,7 @@ use super::{DAY_MS, Governance, require};
 use crate::check::Roles;
 use conclave_crypto::digest::Digest;
 use conclave_protocol::governance::{self, Closed, Closing, Motion};
-use conclave_protocol::types::{ClientId, Epoch};
+use conclave_protocol::types::{ClientId, Epoch, ReplicaId, RequestPosition};
 use std::collections::BTreeSet;
 
 /// A proposal that may still pass.
@@ -69,8 +69,8 @@ impl Governance {
     ) -> Result<(), String> {
         let proposal = self.proposals.get(&id).ok_or("a reply names another proposal")?;
         let voters = roles.epochs.voters(epoch).members().iter().map(|it| it.id);
-        let (voted, missing): (Vec<_>, Vec<_>) = voters
-            .partition(|id| self.owners.of(*id).is_some_and(|it| proposal.approvals.contains(&it)));
+        let (voted, missing): (Vec<_>, Vec<_>) =
+            voters.partition(|id| self.has_approved(*id, proposal));
         let (counted, mut needed) = (voted.len(), roles.epochs.quorum(epoch));
         if let Some((deploy, _)) = proposal.motion.as_ref().and_then(Motion::deployment) {
             needed = needed
@@ -84,6 +84,27 @@ impl Governance {
         }
         let passed = (votes >= quorum).then(|| self.proposals.remove(&id)?.motion).flatten();
         passed.map_or(Ok(()), |it| self.pass(it, roles))
+    }
+
+    /// Notes for later receipts that the deployment of this proposal has succeeded.
+    pub(super) fn note_deployment(
+        &mut self,
+        id: Digest,
+        position: RequestPosition,
+        epoch: Epoch,
+        roles: &Roles,
+    ) {
+        let Some(proposal @ Proposal { motion: Some(motion), .. }) = self.proposals.get(&id) else {
+            return;
+        };
+        let voters = roles.epochs.voters(epoch).members().iter();
+        let approvers = voters.filter(|it| self.has_approved(it.id, proposal));
+        let approved_by = approvers.map(|it| it.organization.clone()).collect();
+        self.past.deploy(motion, position, approved_by);
+    }
+
+    fn has_approved(&self, voter: ReplicaId, proposal: &Proposal) -> bool {
+        self.owners.of(voter).is_some_and(|it| proposal.approvals.contains(&it))
     }
 
     fn pass(&mut self, motion: Motion, roles: &Roles) -> Result<(), String> {

@@ -10,14 +10,17 @@ pub(super) mod linearizable_reads;
 pub(super) mod log_matching;
 pub(super) mod no_false_alarms;
 pub(super) mod pre_vote;
+pub(crate) mod replication;
 pub(super) mod state_machine_safety;
+pub(crate) mod voting;
 
 use super::Fact;
+use crate::disk::JournalDisk;
 use conclave_client_core::client_session::Completion;
 use conclave_crypto::digest::{Digest, digest};
 use conclave_engines::engine::JournalKey;
 use conclave_engines::raft::message::Position;
-use conclave_protocol::types::{Sequence, Term};
+use conclave_protocol::types::{ReplicaId, Sequence, Term};
 use conclave_protocol::wire;
 use std::collections::BTreeMap;
 
@@ -30,6 +33,12 @@ const LAST: JournalKey = JournalKey::Named(2);
 /// The journal's key for the entry after which the log begins.
 const BASE: JournalKey = JournalKey::Named(3);
 
+/// The term and the vote in it that a disk holds.
+fn term_and_vote(journal: &JournalDisk) -> (Term, Option<ReplicaId>) {
+    let decode = |bytes| wire::decode(bytes, wire::CONTROL_BYTES_MAX).ok();
+    journal.record(TERM_AND_VOTE).and_then(decode).unwrap_or_default()
+}
+
 /// One replica's log.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Log {
@@ -41,6 +50,10 @@ pub(crate) struct Log {
 impl Log {
     fn last(&self) -> Sequence {
         self.entries.last_key_value().map_or(self.base.index, |(index, _)| *index)
+    }
+
+    fn end(&self) -> Position {
+        Position { term: self.term(self.last()).unwrap_or_default(), index: self.last() }
     }
 
     /// The term of the entry at this index, where the log reaches so far back.

@@ -24,12 +24,15 @@ use crate::structure::decode;
 use conclave_crypto::digest::Digest;
 use conclave_protocol::governance::Motion;
 use conclave_protocol::key_changes::changes;
-use conclave_protocol::kv::call::{Call, CallError, KeyRange, LeaseResponse, Reply, Response};
+use conclave_protocol::kv::call::{
+    Call, CallError, KeyRange, LeaseResponse, Reply, Response, Revision,
+};
 use conclave_protocol::kv::{
     Answer, Compare, Operation, OperationResult, Relation, Target, Transaction,
 };
 use conclave_protocol::message::{Batch, BatchChange, BlockHeader, BlockResult, SignedRequest};
 use conclave_protocol::outcome::{Outcome, Refusal};
+use conclave_protocol::receipt::Facts;
 use conclave_protocol::types::{Epoch, RequestPosition, Sequence};
 use conclave_protocol::{tagged, wire};
 use std::collections::{BTreeMap, BTreeSet};
@@ -83,6 +86,8 @@ pub struct Reference {
     /// The digests of the proposed modules that have events.
     emitting: BTreeSet<Digest>,
     clients: ClientEntries,
+    /// The first block that ended at each revision.
+    heights: BTreeMap<Revision, Sequence>,
 }
 
 impl Reference {
@@ -101,6 +106,7 @@ impl Reference {
             proposals: BTreeMap::new(),
             emitting: BTreeSet::new(),
             clients: ClientEntries::default(),
+            heights: BTreeMap::new(),
         }
     }
 
@@ -139,6 +145,7 @@ impl Reference {
                     self.views.insert(replica, (view, now));
                 }
             }
+            Fact::Verified { facts: Facts::Value(facts), .. } => self.judge_value(facts)?,
             Fact::Sent { replica, message } => self.judge_proposal(replica, message, roles, now)?,
             _ => {}
         }
@@ -184,6 +191,9 @@ impl Reference {
             && header.next_epoch > header.epoch;
         if switches && !roles.epochs.is_governed(header.epoch) {
             self.model.switch(height);
+        }
+        if self.model.revision > Revision(0) {
+            self.heights.entry(self.model.revision).or_insert(height);
         }
         Ok(())
     }

@@ -2,13 +2,17 @@
 
 use super::calls::is_selected;
 use super::{Broken, COMPACTED, PAGES, Reference, Roles};
+use crate::check::receipt_facts;
 use crate::structure::decode;
 use conclave_client_core::page_reader::Paged;
 use conclave_protocol::frames::page_wire::{
     Page, PageBatch, PageQuery, PageReply, PageResult, Tip,
 };
 use conclave_protocol::frames::read_batch::ReadResult;
+use conclave_protocol::kv::KeyValue;
 use conclave_protocol::kv::call::{CallError, Entry, KeyRange, Revision};
+use conclave_protocol::receipt::ValueFacts;
+use conclave_protocol::types::Sequence;
 
 /// The revision and the compaction that were decided at some time.
 #[derive(Clone, Copy, Debug, Default)]
@@ -70,6 +74,35 @@ impl Reference {
                 Err((PAGES, format!("a read of {asked:?} from {began:?} to {now:?}: {error}")))
             }
         }
+    }
+
+    /// Judges the proof of a value. Until the switch of versions the model has no past, and judges only the present.
+    pub(super) fn judge_value(&self, facts: &ValueFacts) -> Result<(), Broken> {
+        let (height, key) = (facts.block.header().height, &facts.key);
+        let entry = match self.heights.iter().rfind(|(_, first)| **first <= height) {
+            Some((revision, _)) => self.model.at(*revision, &KeyRange::key(key.clone())).pop(),
+            None if height == self.height => self.model.draft(height).get(key),
+            None => return Ok(()),
+        };
+        let truth = entry.map(|it| KeyValue {
+            create_revision: self.height_of(it.create_revision),
+            mod_revision: self.height_of(it.mod_revision),
+            key: it.key,
+            value: it.value,
+            version: it.version,
+        });
+        if facts.entry == truth {
+            return Ok(());
+        }
+        let what = format!("a proof shows {:?} for {truth:?} after block {height}", facts.entry);
+        Err((receipt_facts::NAME, what))
+    }
+
+    /// The block of a revision. Before the switch, heights serve as revisions.
+    fn height_of(&self, revision: Revision) -> Sequence {
+        let is_counted = self.heights.first_key_value().is_some_and(|(first, _)| *first < revision);
+        let block = self.heights.range(revision..).next().filter(|_| is_counted);
+        block.map_or(Sequence(revision.0), |(_, height)| *height)
     }
 
     /// Judges the claim that a revision is gone, and that a client may go on at `oldest`. `is_excused` says whether

@@ -3,7 +3,6 @@
 //!
 //! So a power failure at any later time erases nothing on which another replica relies.
 
-use super::is_reliable;
 use crate::check::{Check, Fact, Roles};
 use crate::disk::JournalDisk;
 use conclave_engines::tendermint::message::{PRECOMMIT, PREVOTE};
@@ -25,7 +24,7 @@ impl Check for Journaled {
         let Fact::Voted { replica, kind, statement, stable, journal } = *fact else {
             return Ok(());
         };
-        match lacks(journal, kind, &statement, stable).filter(|_| is_reliable(replica, roles)) {
+        match lacks(journal, kind, &statement, stable).filter(|_| roles.is_reliable(replica)) {
             Some(record) => {
                 Err(format!("r{replica} sends kind {kind} of {statement} without {record}"))
             }

@@ -5,7 +5,6 @@
 //! The check verifies each polka that a correct replica sends or accepts, since it is to find mistakes in the product's
 //! own verification.
 
-use super::is_reliable;
 use crate::check::certificates::signers;
 use crate::check::{Check, Fact, Roles};
 use crate::engine::AnyMessage;
@@ -34,7 +33,7 @@ impl Check for Locks {
                 (replica, self.verify_polka(message, roles))
             }
             Fact::Sent { replica, message: AnyMessage::Tendermint(message) }
-                if is_reliable(replica, roles) =>
+                if roles.is_reliable(replica) =>
             {
                 let verified = self.verify_polka(message, roles);
                 (replica, verified.and_then(|()| self.judge(replica, message)))

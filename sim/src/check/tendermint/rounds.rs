@@ -5,7 +5,6 @@
 //!
 //! The check does not see the messages of liars, and counts them as if they had precommitted in every round.
 
-use super::is_reliable;
 use crate::check::{Check, Fact, Roles};
 use conclave_engines::tendermint::message::PRECOMMIT;
 use conclave_protocol::statements::certificate::Statement;
@@ -30,7 +29,7 @@ impl Check for Rounds {
 
     fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), String> {
         match *fact {
-            Fact::Voted { replica, kind, statement, .. } if is_reliable(replica, roles) => {
+            Fact::Voted { replica, kind, statement, .. } if roles.is_reliable(replica) => {
                 self.count(replica, kind, &statement, roles)?;
                 self.judge_end(statement.epoch)
             }

@@ -205,6 +205,7 @@ impl<E: Simulated> Network<E> {
         let states = Vec::from_iter(self.processes.iter().map(|it| it.node.describe()));
         RunOutcome {
             violation: self.guarantee.violation.clone(),
+            missed_goal: None,
             hash: fabrics().fold(0, |hash: u128, it| hash.rotate_left(7) ^ it.trace.hash()),
             marks: simulation::take_marks(),
             time: self.now,
