@@ -138,7 +138,7 @@ fn a_lookup_without_a_quorum_has_an_unknown_outcome_in_an_early_cluster_version(
     let mut cluster =
         Cluster::start_with(&Setup { version: ClusterVersion::THIRD, ..Setup::default() });
     cluster.conclave(0, &["put", "a", "1"]).succeeds();
-    cluster.nodes[2..].iter_mut().for_each(|node| _ = node.stop());
+    cluster.nodes[2..].iter_mut().for_each(|node| node.stop());
     let arguments = ["lookup", "bank", "--idempotency-key", "a b", "--timeout", "3s", "-w", "json"];
     cluster.conclave(0, &arguments).exits(2).says(&[r#""error":"outcome_unknown""#]);
 }
