@@ -31,6 +31,23 @@ impl Drop for Browser {
     }
 }
 
+/// The driver takes a free port of one address family, and exits if the same port of the other is in use.
+const DRIVER_ATTEMPTS: usize = 5;
+
+/// Starts the driver, and returns it with its port; `None` if it has exited without one.
+fn start_driver() -> std::io::Result<Option<(Child, String)>> {
+    let mut driver = Command::new(DRIVER).arg("--port=0").stdout(Stdio::piped()).spawn()?;
+    let output = BufReader::new(driver.stdout.take().expect("it is piped"));
+    let port = output.lines().map_while(Result::ok).find_map(|line| {
+        let (_, port) = line.split_once("successfully on port ")?;
+        Some(port.trim_end_matches('.').to_owned())
+    });
+    match port {
+        Some(port) => Ok(Some((driver, port))),
+        None => driver.wait().map(|_| None),
+    }
+}
+
 impl Browser {
     /// Starts the browser with a window of this size. Where it is not installed or cannot run, reports that the test is
     /// skipped and returns `None`.
@@ -39,19 +56,13 @@ impl Browser {
     /// If `chromedriver` does not print its port or answers without a session.
     #[must_use]
     pub fn start(width: u32, height: u32) -> Option<Self> {
-        let started = Command::new(DRIVER).arg("--port=0").stdout(Stdio::piped()).spawn();
-        let mut driver = match started {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+        let (driver, port) = match (0..DRIVER_ATTEMPTS).find_map(|_| start_driver().transpose()) {
+            Some(Err(error)) if error.kind() == std::io::ErrorKind::NotFound => {
                 return skip(&format!("there is no {DRIVER} (Debian: chromium-driver)"));
             }
-            started => started.expect("it runs"),
+            started => started.expect("it finds a port").expect("it runs"),
         };
-        let output = BufReader::new(driver.stdout.take().expect("it is piped"));
-        let port = output.lines().map_while(Result::ok).find_map(|line| {
-            let (_, port) = line.split_once("successfully on port ")?;
-            Some(port.trim_end_matches('.').to_owned())
-        });
-        let address = format!("127.0.0.1:{}", port.expect("its port"));
+        let address = format!("127.0.0.1:{port}");
         let arguments = [
             "--headless=new".to_owned(),
             "--no-sandbox".to_owned(),

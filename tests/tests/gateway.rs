@@ -121,26 +121,36 @@ fn a_lookup_runs_nothing_and_calls_no_outcome_final_that_is_not() {
     cluster.owner(0, &["lookup", "bank", "--idempotency-key", "a b"]).exits(3).says(&["owner"]);
 
     // Two replicas answer an ordered request, but a lookup and a dry run need three.
-    let silent = UdpSocket::bind("127.0.0.1:0").expect("a free port");
-    let nowhere = silent.local_addr().expect("a bound socket");
-    let file = cluster.client_home(0).join("client.toml");
-    let text = fs::read_to_string(&file).expect("our own file");
-    fs::write(file, format!("{text}\n[addresses]\n2 = \"{nowhere}\"\n3 = \"{nowhere}\"\n"))
-        .expect("our own file");
+    let _silent = hide_two_replicas(&cluster);
     let arguments = ["lookup", "bank", "--idempotency-key", "a b", "--timeout", "10s"];
     cluster.conclave(0, &arguments).exits(2).says(&["2 of 4 replied", "no quorum agrees"]);
     let arguments = ["call", "bank", PAY, "--dry-run", "--timeout", "10s"];
     cluster.conclave(0, &arguments).exits(2).says(&["2 of 4 replied", "a dry run needs more"]);
 }
 
+/// Lets the first client dial a silent socket in place of two replicas.
+fn hide_two_replicas(cluster: &Cluster) -> UdpSocket {
+    let silent = UdpSocket::bind("127.0.0.1:0").expect("a free port");
+    let nowhere = silent.local_addr().expect("a bound socket");
+    let file = cluster.client_home(0).join("client.toml");
+    let text = fs::read_to_string(&file).expect("our own file");
+    fs::write(file, format!("{text}\n[addresses]\n2 = \"{nowhere}\"\n3 = \"{nowhere}\"\n"))
+        .expect("our own file");
+    silent
+}
+
 #[test]
 fn a_lookup_without_a_quorum_has_an_unknown_outcome_in_an_early_cluster_version() {
-    let mut cluster =
+    let cluster =
         Cluster::start_with(&Setup { version: ClusterVersion::THIRD, ..Setup::default() });
     cluster.conclave(0, &["put", "a", "1"]).succeeds();
-    cluster.nodes[2..].iter_mut().for_each(|node| node.stop());
-    let arguments = ["lookup", "bank", "--idempotency-key", "a b", "--timeout", "3s", "-w", "json"];
-    cluster.conclave(0, &arguments).exits(2).says(&[r#""error":"outcome_unknown""#]);
+    let _silent = hide_two_replicas(&cluster);
+    let arguments =
+        ["lookup", "bank", "--idempotency-key", "a b", "--timeout", "10s", "-w", "json"];
+    cluster
+        .conclave(0, &arguments)
+        .exits(2)
+        .says(&["2 of 4 replied", r#""error":"outcome_unknown""#]);
 }
 
 #[test]
