@@ -4,7 +4,7 @@ use super::{FAULTS, Mistake, RunShape, mistake, with};
 use crate::check::copies;
 use crate::check::goals::FEW_TRANSFERS;
 use crate::client::wiretap::FEW_RESENDS;
-use crate::plan::Switch;
+use crate::plan::{Length, Switch};
 use crate::world::slow_links::{LIARS_RAISE_NOTHING, OVERLOAD_LEAVES};
 use conclave_protocol::protocols::EngineKind;
 
@@ -18,6 +18,18 @@ pub(super) const ALL: &[Mistake] = &[
         "the timeout never doubles",
         &["liveness"],
         &[RunShape { hasty: true, ..FAULTS }],
+    ),
+    mistake(
+        "any-change-excuses-its-primary",
+        "the timeout never doubles while a change is pending, so slow disks stop the cluster",
+        &["liveness", "changes take effect"],
+        &[RunShape {
+            hasty: true,
+            changes: Switch::Always,
+            length: Length::Short,
+            replicas: Some(7),
+            ..FAULTS
+        }],
     ),
     mistake(
         "one-leader-raises-timeout",

@@ -148,7 +148,7 @@ impl Pbft {
 
     fn next_batch(&mut self) -> Option<Arc<Batch>> {
         if let Some(change) = self.change_in_turn() {
-            self.suspicion.has_seen_change = true;
+            self.suspicion.may_be_refused |= self.may_be_refused(&change);
             return Some(Arc::new(Batch::new(self.core.wall, true, Some(change), Vec::new())));
         }
         let items = self.core.limits.batch_requests_max as usize;
@@ -324,7 +324,8 @@ impl Pbft {
                         .core
                         .reject(from, Reject::Protocol("a timestamp far from our clock"));
                 }
-                self.suspicion.has_seen_change |= batch.change.is_some();
+                self.suspicion.may_be_refused |=
+                    batch.change.as_ref().is_some_and(|it| self.may_be_refused(it));
                 if self.rejoins_out_of_turn(&batch) {
                     return self.core.reject(from, Reject::Cap("rejoins"));
                 }

@@ -31,6 +31,12 @@ impl Pbft {
         }) && !mistake!("rejoins-keep-the-lead")
     }
 
+    /// Whether some backups may find this change out of turn, although its primary is correct.
+    pub(super) fn may_be_refused(&self, change: &BatchChange) -> bool {
+        (self.is_early_view() && self.rejoins_again(change).is_some())
+            || mistake!("any-change-excuses-its-primary")
+    }
+
     /// Whether this view's primary and all before it in this epoch may be liars.
     fn is_early_view(&self) -> bool {
         self.view.0 < self.sizes().f() as u64 || mistake!("rejoin-refused-in-every-view")

@@ -77,8 +77,8 @@ pub(super) struct Suspecting {
     pub(super) expired: Option<Reason>,
     /// Whether any timer has expired in this view.
     has_expired: bool,
-    /// Whether this view's primary has proposed a change. All its batches have arrived then, so it was not short of time.
-    pub(super) has_seen_change: bool,
+    /// Whether this view's primary has proposed a Rejoin that backups may refuse. If it fails, it need not have been short of time.
+    pub(super) may_be_refused: bool,
     /// Whether this view's primary is proven faulty.
     pub(super) faulty: bool,
     /// The last view that this replica has suspected, and the records that its SUSPECT waits for.
@@ -105,7 +105,7 @@ impl Suspecting {
     /// Starts over because a view was left or entered: the reasons to suspect its primary are void.
     pub(super) fn enter_view(&mut self, view: View, views_kept: usize) {
         self.heard.retain(|_, (suspected, _)| *suspected >= view);
-        (self.faulty, self.has_seen_change, self.has_expired) = (false, false, false);
+        (self.faulty, self.may_be_refused, self.has_expired) = (false, false, false);
         self.reported.clear();
         if self.samples.len() >= SAMPLES {
             self.medians.push_back(median(&self.samples));
@@ -281,7 +281,7 @@ impl Pbft {
         let has_failed =
             self.suspicion.has_expired || self.expired_timer().is_some() || has_stalled;
         // Liars can make backups refuse the Rejoin of a correct primary.
-        let had_time = std::mem::take(&mut self.suspicion.has_seen_change)
+        let had_time = std::mem::take(&mut self.suspicion.may_be_refused)
             && !mistake!("refused-rejoin-raises-timeout");
         if has_failed && !had_time {
             self.core.on_leader_failed(self.primary());
