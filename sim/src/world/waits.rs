@@ -92,13 +92,15 @@ impl<E: Simulated> World<E> {
         let bound = self.bound();
         let late = self.clients.iter().find_map(|client| {
             let size = if client.awaits_large() { Size::Large } else { Size::Small };
-            let bound_ms = bound.wait_ms(self.batches_of(client.index), size);
+            let batches = self.batches_of(client.index);
+            let [bound_ms, opening_ms] =
+                [1, OPENING_REQUESTS].map(|requests| bound.wait_ms(requests * batches, size));
             let alone_ms = bound.wait_ms(1, size);
             if client.waits_since().is_some_and(|it| overdue(it, self.waits.timely, now, alone_ms))
             {
                 reached!("only the requests before it excuse a request's wait");
             }
-            [(client.waits_since(), bound_ms), (client.opens_since(), OPENING_REQUESTS * bound_ms)]
+            [(client.waits_since(), bound_ms), (client.opens_since(), opening_ms)]
                 .into_iter()
                 .find(|(since, bound_ms)| {
                     since.is_some_and(|it| overdue(it, self.waits.timely, now, *bound_ms))
