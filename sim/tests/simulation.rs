@@ -306,15 +306,11 @@ const BEYOND_A_RUN: [&str; 5] = [
 /// The first seeds of a default hunt, most of which are short.
 const DEFAULT_SEEDS: u64 = 400;
 
-/// A later seed of PBFT that has a `TransferMessage::Part`, which few runs have.
-const SEED_WITH_A_PART: u64 = 704;
-
 #[test]
 fn a_default_hunt_keeps_every_property_and_has_every_kind_of_frame_and_request() {
     let kinds_of = |protocol: Protocol| {
         let options = Options { length: Length::Mixed, ..Options::of(protocol) };
         let seeds = if protocol.relative().is_some() { DEFAULT_SEEDS / 2 } else { DEFAULT_SEEDS };
-        let rare = (protocol == Protocol::Pbft).then_some(SEED_WITH_A_PART);
         let holds = |seed| {
             assert_eq!(
                 run::seed(seed, &options).finding(),
@@ -323,9 +319,8 @@ fn a_default_hunt_keeps_every_property_and_has_every_kind_of_frame_and_request()
             )
         };
         // A kind counts only if it has passed through agreement.
-        let (alone, agreed): (Vec<_>, Vec<_>) = (0..seeds)
-            .chain(rare)
-            .partition(|seed| RunKind::of(*seed, &options) == RunKind::Requests);
+        let (alone, agreed): (Vec<_>, Vec<_>) =
+            (0..seeds).partition(|seed| RunKind::of(*seed, &options) == RunKind::Requests);
         alone.into_iter().for_each(holds);
         kinds::record(|| agreed.into_iter().for_each(holds))
     };

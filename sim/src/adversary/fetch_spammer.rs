@@ -48,7 +48,9 @@ impl Adversary for FetchSpammer {
             if context.random.chance(200) {
                 context.send_transfer(to, &TransferMessage::AskTarget);
             }
-            let blocks = TransferMessage::AskBlocks { id: 0, at: Sequence(decided), offset: 0 };
+            // With an offset it gets a part of one block, and otherwise many whole ones.
+            let offset = u64::from(decided.is_multiple_of(4));
+            let blocks = TransferMessage::AskBlocks { id: 0, at: Sequence(decided), offset };
             context.send_transfer(to, &blocks);
         }
     }
