@@ -2,7 +2,8 @@
 //!
 //! - Only the proposer of a round proposes.
 //! - A replica prevotes only a batch that the proposer has proposed in that round.
-//! - It signs nothing new in an earlier step than its last one, across all its restarts.
+//! - It signs nothing new in an earlier step than its last one. A restart may forget only the proposals and prevotes of round 0,
+//!   which a reservation covers.
 //! - A proposer repeats the highest polka whose batch it has.
 //!
 //! The check does not see the messages of liars, and counts them as if they had proposed every batch.
@@ -17,12 +18,17 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The name of the property.
 pub(crate) const NAME: &str = "steps follow each other";
 
+/// An epoch, a height, a round, and the place of a step in that round.
+type Step = (Epoch, Sequence, View, u8);
+
 #[derive(Default)]
 pub(in crate::check) struct Steps {
     /// Everything that correct replicas have signed.
     signed: BTreeSet<(u16, u8, Statement)>,
     /// The last step in which each has signed.
-    last: BTreeMap<u16, (Epoch, Sequence, View, u8)>,
+    last: BTreeMap<u16, Step>,
+    /// The last of those steps that its journal has to hold.
+    journaled: BTreeMap<u16, Step>,
     /// The highest round of the valid value that each process has shown to a peer, at its newest height.
     valid: BTreeMap<u16, (Epoch, Sequence, View)>,
 }
@@ -34,7 +40,11 @@ impl Check for Steps {
 
     fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), String> {
         match *fact {
-            Fact::Started { replica, .. } => _ = self.valid.remove(&replica),
+            Fact::Started { replica, .. } => {
+                self.valid.remove(&replica);
+                self.last.remove(&replica);
+                self.last.extend(self.journaled.get(&replica).map(|step| (replica, *step)));
+            }
             Fact::Sent { replica, message: AnyMessage::Tendermint(message) } => {
                 let judged = self.judge(replica, message, roles);
                 if let Some(what) = judged.err().filter(|_| roles.is_reliable(replica)) {
@@ -65,6 +75,9 @@ impl Steps {
         }
         let order = [PROPOSAL, PREVOTE, PRECOMMIT].iter().position(|it| *it == kind).unwrap_or(0);
         let step = (epoch, height, round, order as u8);
+        if kind == PRECOMMIT || round > View(0) {
+            self.journaled.insert(replica, step);
+        }
         if self.last.insert(replica, step).is_some_and(|last| last >= step) {
             return Err("after a later step");
         }
