@@ -35,7 +35,7 @@ impl ReceiptFacts {
         self.blocks.get(&height).ok_or_else(|| format!("nobody has executed block {height}"))
     }
 
-    /// What the ledger holds at the receipt's position.
+    /// Looks up the request at the receipt's position, and returns the facts that the receipt has to state.
     fn truth(
         &self,
         receipt: &Receipt,

@@ -204,7 +204,7 @@ impl PrimaryGuess {
         }
     }
 
-    /// Lets only the replies to a question count that is asked at this time or later.
+    /// Schedules the next status question, and ignores the replies to earlier ones.
     fn ask_again_at(&mut self, at_ms: u64) {
         self.ask_at_ms = at_ms;
         self.counts_from = (self.token + 1) | OWN_TOKEN;

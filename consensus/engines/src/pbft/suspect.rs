@@ -5,9 +5,9 @@
 //! change to a view takes too long: the others may have completed the change long ago, and then send this replica their
 //! NEW-VIEW.
 //!
-//! A replica may be the only one that receives SUSPECTs from a quorum, and it cannot return to the view that it has left. So a
-//! SUSPECT is journaled, and its sender repeats it for as long as any peer has a VIEW-CHANGE above that view. Whoever left has heard
-//! f+1 correct replicas, so all others join them. A liar can revive an old SUSPECT in this way, but only once in a view.
+//! A replica may be the only one that receives SUSPECTs from a quorum, and it cannot return to the view that it has left. So each
+//! replica journals its SUSPECT, and repeats it while any peer has a VIEW-CHANGE above that view. A quorum includes f+1 correct
+//! replicas, so their repeated SUSPECTs make all others follow. A liar can revive an old SUSPECT in this way, but only once in a view.
 //!
 //! # When requests are overdue
 //! A long wait alone is no reason to suspect the primary: under load a request waits for those before it, and a large

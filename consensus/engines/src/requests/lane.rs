@@ -29,9 +29,9 @@ pub(super) fn key_of(request: &SignedRequest) -> (ClientId, Key) {
 /// The queue in which a request waits. Its number is an index into arrays that have an element for each class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Class {
-    /// A new request of that [`Size`].
+    /// A new request whose [`Size`] is small.
     Small,
-    /// The same.
+    /// A new large request.
     Large,
     /// A request of any size that was decided before, and that a peer has forwarded again.
     Repeat,

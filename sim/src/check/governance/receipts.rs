@@ -11,7 +11,7 @@ use conclave_protocol::version::ClusterVersion;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// What receipts may say about each executed request.
+/// Records the sender's organization and the deployment in force for each executed request.
 #[derive(Default)]
 pub(super) struct Past {
     requests: BTreeMap<RequestPosition, Circumstances>,

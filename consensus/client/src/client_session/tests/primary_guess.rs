@@ -64,7 +64,7 @@ fn an_answer_from_just_before_a_view_change_does_not_bring_a_stopped_primary_bac
         [2, 3].into_iter().for_each(|it| guess.claimed(ReplicaId(it), token, &status, 2));
     };
     ask(&mut guess, 0, 0);
-    // The primary stops, and a reply that was under way completes a request.
+    // The primary stops, and a reply in flight completes a request.
     guess.on_timeout(ReplicaId(0), 1_000);
     guess.progressed(1_005);
     ask(&mut guess, 1_005, 0);
