@@ -3,8 +3,7 @@
 use conclave_benches::put;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
-use conclave_ledger::executor::Executor;
-use conclave_ledger::executor::ReplyForm;
+use conclave_ledger::executor::{Executor, ReplyForm};
 use conclave_ledger::kv::KeyValueStore;
 use conclave_node::storage::{Kind, RocksStorage, SharedResources};
 use conclave_protocol::decision::Committed;

@@ -23,8 +23,7 @@ use conclave_crypto::quic::framing::{
 use conclave_crypto::quic::tls::{Alpn, peer_key, server_config};
 use conclave_crypto::quic::transport_limits::TransportLimits;
 use conclave_crypto::versions::{Capability, WireProtocol};
-use conclave_ledger::executor::Executor;
-use conclave_ledger::executor::ReplyForm;
+use conclave_ledger::executor::{Executor, ReplyForm};
 use conclave_ledger::memory_storage::MemoryStorage;
 use conclave_protocol::decision::Committed;
 use conclave_protocol::engine_status::EngineStatus;

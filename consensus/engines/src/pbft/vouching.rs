@@ -48,10 +48,11 @@ pub(super) type Absent = BTreeMap<ReplicaId, Sequence>;
 pub(super) fn left_to_others(context: &DecodeContext<Progress>, message: &PrePrepare) -> bool {
     let Statement { view, sequence, .. } = message.vote.statement;
     // A batch takes the requests of its clients in turn, so those of one bundle need not be neighbours.
-    let signatures = BTreeSet::from_iter(message.batch.requests.iter().map(|it| it.signature()));
-    signatures.len() as u64 >= SIGNATURES_MIN + SIGNATURES_PER_MS * context.progress.distance_ms
-        && checkers(&context.membership, view, sequence)
-            .all(|id| id != context.me && !context.progress.absent.contains_key(&id))
+    let signatures = message.batch.requests.iter().map(|it| it.signature());
+    let enough = SIGNATURES_MIN + SIGNATURES_PER_MS * context.progress.distance_ms;
+    checkers(&context.membership, view, sequence)
+        .all(|id| id != context.me && !context.progress.absent.contains_key(&id))
+        && BTreeSet::from_iter(signatures).len() as u64 >= enough
 }
 
 /// The f backups that check this sequence's batch on arrival.
