@@ -176,7 +176,9 @@ impl Client {
         }
     }
 
-    async fn position_of_call(
+    /// The place of the call that this organization has made with an idempotency key.
+    #[doc(hidden)]
+    pub async fn position_of_call(
         &self,
         application: &str,
         key: &str,

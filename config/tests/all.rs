@@ -4,4 +4,5 @@ mod canonical;
 mod genesis;
 mod homes;
 mod joining;
+mod scenario;
 mod testnet;

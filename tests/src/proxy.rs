@@ -6,7 +6,7 @@ use conclave_config::genesis;
 use std::net::SocketAddr;
 use std::path::Path;
 
-pub use conclave_client::cli::proxy::{Link, PacketCounts, Proxies, behind};
+pub use conclave_client::cli::proxy::{CLIENTS, Link, PacketCounts, Proxies, behind};
 
 /// The port on which replicas behind proxies listen.
 const PORT: u16 = 27100;
@@ -144,9 +144,9 @@ mod tests {
         let front = SocketAddr::from((network.host(0), PORT + 1));
         let delay = Duration::from_millis(50);
         let ends = (front, replica.local_addr().expect("an address"));
-        assert!(proxies.relay_clients(0, ends, Link { delay, ..Link::GOOD }).is_ok());
+        assert!(proxies.relay_clients([CLIENTS, 0], ends, Link { delay, ..Link::GOOD }).is_ok());
         // Each packet of one byte takes as long again as the delay.
-        proxies.limit_bandwidth(0, 20);
+        proxies.limit_bandwidth(vec![0], 20);
         let start = std::time::Instant::now();
         let clients = [1, 2].map(|byte| {
             let client = std::net::UdpSocket::bind((network.host(50), 0)).expect("a socket");

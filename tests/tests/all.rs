@@ -59,6 +59,7 @@ mod released_bank;
 mod released_examples;
 mod request_window;
 mod revisions;
+mod scenarios;
 mod scripts;
 mod sealed;
 mod short_commands;

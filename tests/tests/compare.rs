@@ -82,6 +82,29 @@ fn a_turn_of_bench_has_a_step_for_each_number_of_clients_and_an_outage() {
 }
 
 #[test]
+fn a_comparison_takes_calls_with_secret_fields_at_a_rate_and_shows_separate_keys() {
+    let module = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/modules/invoices.wasm");
+    let bench = |options: String| {
+        let line = format!(
+            "bench --compare raft,raft --clients 3 --identities 2 --rate 20 {SHORT} -w json {options}"
+        );
+        command::run_with_input(&binaries::conclave(), line.split(' '), "", LIMIT)
+    };
+    let deployed =
+        format!(r#"--module {} --setup {{"banks":["acme"]}} --call invoices"#, module.display());
+    let report = bench(format!(r#"{deployed} {{"migrate":{{n}}}}"#)).succeeds().json();
+    assert_eq!(report["summary"][2]["figure"], "calls per second with 2 separate keys");
+    assert_eq!(report["comparison"]["turns"][0]["separate"]["operations"], 20);
+    let bid = format!(r#"{deployed} {{"bid":{{"id":"globex/{{n}}","rate":150}}}}"#);
+    bench(bid.clone()).exits(4).says(&["add --wrap rate"]);
+    // A new cluster has no invoice, which the module finds only after it has checked the envelope's subject.
+    bench(format!("{bid} --wrap rate --about globex/{{n}} --sealed-for globex"))
+        .exits(4)
+        .says(&["globex/0"]);
+    bench("--call invoices {}".to_owned()).exits(3).says(&["--module"]);
+}
+
+#[test]
 fn with_etcd_each_kind_of_request_has_a_ratio() {
     if std::process::Command::new("etcd").arg("--version").output().is_err() {
         return skipped("the comparison with etcd", "etcd is not installed");

@@ -148,7 +148,7 @@ fn a_distant_replica_does_not_warn_of_commands_that_end_before_their_handshake()
     let mut cluster = Cluster::generate(&Setup::default());
     let (proxies, front) = (proxy::before(&cluster), proxy::free_client_address(&cluster, 3));
     let far = Link { delay: Duration::from_secs(1), ..Link::GOOD };
-    proxies.relay_clients(3, (front, proxy::behind(front)), far).unwrap();
+    proxies.relay_clients([proxy::CLIENTS, 3], (front, proxy::behind(front)), far).unwrap();
     cluster.start_all();
     cluster.wait_ready();
     assert_no_warning(&cluster.nodes[3], || _ = put(&cluster.client_home(0)));

@@ -4,10 +4,8 @@ use conclave_client::cli::for_demo::Loops;
 use conclave_client::{ApplicationError, Client};
 use futures_util::future::try_join_all;
 use serde_json::json;
-use std::cell::Cell;
 use std::net::SocketAddr;
 
-use super::closed_loops;
 use super::figures::Sample;
 use super::grpc::Error;
 use super::http::Connection;
@@ -80,12 +78,10 @@ async fn run<C: AsyncFnMut(String) -> Result<(), Error>>(
     callers: Vec<C>,
     loops: &Loops,
 ) -> Result<Sample, Error> {
-    let accounts = &Cell::new(0_u64);
     let client = |mut call: C| {
-        async move || {
-            let to = accounts.replace(accounts.get() + 1);
+        async move |to: u64| {
             call(format!(r#"{{"transfer":{{"from":"acme","to":"globex/{to}","amount":1}}}}"#)).await
         }
     };
-    closed_loops::run(callers.into_iter().map(client).collect(), loops).await
+    Ok(Sample::of(&loops.record(callers.into_iter().map(client)).await?)?)
 }

@@ -3,7 +3,7 @@
 //! That application is the lightest there is: it keeps its keys in memory, checks no signature and computes no state root.
 //! The clients are spread over all validators.
 
-use conclave_client::cli::for_demo::{Loops, Network, log_to};
+use conclave_client::cli::for_demo::Loops;
 use conclave_client::cli::output::Failure;
 use conclave_config::ExitCode;
 use conclave_protocol::kv::Operation;
@@ -15,17 +15,14 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
-use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
 use super::POLL_INTERVAL;
-use super::closed_loops;
 use super::figures::Sample;
 use super::grpc::Error;
 use super::http::Connection;
 use super::plan::{Case, Load, System, VALUE_BYTES};
-use super::program::{Installed, Server, output_of};
-use super::relay::Relays;
+use super::program::{Hosts, Installed, output_of};
 use super::restarts::{Balancer, Nodes};
 
 /// The ports of each validator, on a loopback address that it has to itself.
@@ -74,14 +71,10 @@ pub(super) const FLOOD_AHEAD: u64 = 5_000;
 /// An installed CometBFT.
 pub(super) struct Program(pub(super) Installed);
 
-/// The running validators. Dropping them kills their processes and removes their files.
+/// The running validators.
 pub(super) struct Cluster {
-    validators: Vec<Server>,
+    pub(super) hosts: Hosts,
     client_addresses: Vec<SocketAddr>,
-    _relays: Relays,
-    _network: Network,
-    /// Fields are dropped in order, so the validators are gone before their files.
-    _directory: TempDir,
 }
 
 impl Program {
@@ -94,44 +87,32 @@ impl Program {
     }
 
     /// Starts the validators, and waits until each has committed a transaction.
-    pub(super) async fn start(&self, case: &Case, directory: TempDir) -> Result<Cluster, Failure> {
-        let (network, relays) = (Network::take(), Relays::new(case.distant)?);
-        let place = directory.path().to_owned();
-        let hosts = Vec::from_iter((0..case.replicas).map(|id| network.host(id)));
+    pub(super) async fn start(&self, case: &Case, mut hosts: Hosts) -> Result<Cluster, Failure> {
+        let place = hosts.directory.path().to_owned();
+        let addresses = Vec::from_iter((0..case.replicas).map(|id| hosts.network.host(id)));
         output_of(
             // Every command writes to its home, which would otherwise be in the user's.
             self.command("testnet", &place.join("unused"))
                 .args(["--v", &case.replicas.to_string(), "--p2p-port", &PEER_PORT.to_string()])
-                .args(["--starting-ip-address", &hosts[0].to_string(), "--o"])
+                .args(["--starting-ip-address", &addresses[0].to_string(), "--o"])
                 .arg(&place),
         )?;
-        let log = |id: usize| place.join(format!("node{id}.log"));
-        let mut validators = Vec::new();
-        for (id, host) in hosts.iter().enumerate() {
+        for (id, host) in addresses.iter().enumerate() {
             let home = place.join(format!("node{id}"));
-            let peers = relays.tcp((*host, PEER_PORT).into())?;
-            let clients = relays.tcp((*host, CLIENT_PORT).into())?;
+            let peers = hosts.listen((*host, PEER_PORT).into())?;
+            let clients = hosts.listen((*host, CLIENT_PORT).into())?;
             let tuning = if case.system == System::Comet { TUNED } else { "" };
             let timeout = if case.load == Load::Restarts { RESTARTED } else { "" };
             let own = format!("p2p.laddr = 'tcp://{peers}'\nrpc.laddr = 'tcp://{clients}'");
             configure(&home.join("config/config.toml"), &[COMMON, tuning, timeout, &own].concat())
                 .map_err(failed)?;
-            let mut validator = self.command("start", &home);
-            log_to(&mut validator, &log(id))?;
-            validators.push(Server::start(validator)?);
+            hosts.start(self.command("start", &home))?;
         }
-        let client_addresses = Vec::from_iter(hosts.iter().map(|it| (*it, CLIENT_PORT).into()));
-        let cluster = Cluster {
-            validators,
-            client_addresses,
-            _relays: relays,
-            _network: network,
-            _directory: directory,
-        };
-        timeout(PATIENCE, cluster.until_ready()).await.map_err(|_| {
-            let log = std::fs::read_to_string(log(0)).unwrap_or_default();
-            failed(format_args!("no block; its log ends: {}", log.lines().last().unwrap_or("")))
-        })?;
+        let client_addresses = Vec::from_iter(addresses.iter().map(|it| (*it, CLIENT_PORT).into()));
+        let cluster = Cluster { hosts, client_addresses };
+        let log =
+            |_| failed(format_args!("no block; its log ends: {}", cluster.hosts.last_words()));
+        timeout(PATIENCE, cluster.until_ready()).await.map_err(log)?;
         Ok(cluster)
     }
 
@@ -159,10 +140,6 @@ fn configure(file: &Path, settings: &str) -> Result<(), Error> {
 }
 
 impl Cluster {
-    pub(super) fn processes(&self) -> Vec<u32> {
-        self.validators.iter().map(Server::id).collect()
-    }
-
     /// A request that fails ends the load, since the figures would be unfair to the server.
     pub(super) async fn load(&self, load: Load, loops: &Loops) -> Result<Sample, Failure> {
         let run = async {
@@ -175,8 +152,8 @@ impl Cluster {
             if load == Load::Flood {
                 return self.flood(connections, next, loops).await;
             }
-            let client = |mut connection| async move || commit(&mut connection, &next()).await;
-            closed_loops::run(connections.into_iter().map(client).collect(), loops).await
+            let client = |mut connection| async move |_| commit(&mut connection, &next()).await;
+            Ok(Sample::of(&loops.record(connections.into_iter().map(client)).await?)?)
         };
         let measured = timeout(loops.warm_up + loops.duration + PATIENCE, run).await;
         measured.map_err(|_| failed("a request got no reply"))?.map_err(failed)
@@ -242,11 +219,11 @@ impl Cluster {
 
 impl Nodes for Cluster {
     async fn stop(&mut self, node: usize) -> Result<(), Failure> {
-        self.validators[node].stop().await
+        self.hosts.stop(node).await
     }
 
     async fn start(&mut self, node: usize) -> Result<(), Failure> {
-        self.validators[node].start_again()?;
+        self.hosts.start_again(node)?;
         let served = timeout(PATIENCE, until_served(self.client_addresses[node], "again")).await;
         served.map_err(|_| failed("a restarted validator does not serve"))
     }

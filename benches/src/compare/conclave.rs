@@ -2,10 +2,12 @@
 //! `conclave gateway`, or of watches, leases and locks.
 
 use conclave_client::Client;
-use conclave_client::cli::for_demo::{Keys, Loops, Process, Testnet, find_program, log_to};
+use conclave_client::cli::for_demo::{
+    Keys, Loops, Measurement, Node, Owners, Process, Shape, Testnet, find_program, log_to,
+};
 use conclave_client::cli::output::Failure;
+use conclave_client::cli::proxy::{CLIENTS, Link, Proxies};
 use conclave_config::ExitCode;
-use conclave_config::home::client_config::ClientHome;
 use futures_util::future::try_join_all;
 use std::fs::{File, read_to_string};
 use std::net::SocketAddr;
@@ -16,13 +18,12 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 use super::figures::Sample;
-use super::grpc::Error;
-use super::open_loop::{self, STEADY_RATE};
-use super::plan::{Case, Load, Sizes, VALUE_BYTES};
+use super::plan::{
+    Case, DELAY, Load, OCCASIONAL_WRITERS, STEADY_RATE, Sizes, VALUE_BYTES, at_rate,
+};
 use super::program::output_of;
-use super::relay::Relays;
 use super::restarts::{Balancer, Nodes};
-use super::{POLL_INTERVAL, calls, closed_loops, coordination, etcd};
+use super::{POLL_INTERVAL, calls, coordination, etcd};
 
 /// The programs that are measured.
 pub(super) struct Programs {
@@ -35,7 +36,7 @@ pub(super) struct Cluster {
     testnet: Testnet,
     client: PathBuf,
     is_baseline: bool,
-    _relays: Relays,
+    _proxies: Option<Proxies>,
 }
 
 impl Programs {
@@ -61,32 +62,42 @@ impl Programs {
         // The baseline has no program with the native bank, and modules need none.
         let is_native = case.load.calls_the_bank() && !case.baseline;
         let node = if is_native { &find("conclave-bank-node")? } else { &self.node };
-        let mut testnet = Testnet::make(node, directory, protocol, case.replicas)?;
-        let relays = Relays::new(case.distant)?;
-        if case.distant {
-            testnet.listen_behind(|front| relays.udp(front))?;
+        let spare_clients = OCCASIONAL_WRITERS as usize;
+        let shape = Shape { protocol, replicas: case.replicas, spare_clients, ..Shape::default() };
+        let mut testnet = Testnet::make(node, directory, shape)?;
+        let proxies = case.distant.then(|| testnet.proxies()).transpose()?;
+        if let Some(proxies) = &proxies {
+            let link = Link { delay: DELAY, ..Link::GOOD };
+            proxies.set_all(link);
+            testnet.move_clients(0..=spare_clients, (proxies, CLIENTS), link)?;
         }
         testnet.run().await?;
-        let (client, is_baseline) = (self.client.clone(), case.baseline);
-        let cluster = Cluster { testnet, client, is_baseline, _relays: relays };
         if case.load.calls_the_bank() {
-            cluster.deploy_bank(case.replicas, calls::module(case.load))?;
+            let owners = Owners::of(&mut testnet.cluster).await?;
+            owners
+                .deploy(("bank", 1), calls::SETUP.to_owned(), calls::module(case.load), false)
+                .await?;
         }
-        Ok(cluster)
+        Ok(Cluster {
+            testnet,
+            client: self.client.clone(),
+            is_baseline: case.baseline,
+            _proxies: proxies,
+        })
     }
 }
 
 impl Cluster {
     pub(super) fn processes(&self) -> Vec<u32> {
-        self.testnet.processes()
+        self.testnet.cluster.nodes.iter().filter_map(Node::process_id).collect()
     }
 
     /// Kills all replicas and starts them again. Returns the time until a write succeeds.
     pub(super) async fn restart(&mut self) -> Result<Duration, Failure> {
-        self.testnet.kill();
+        self.testnet.cluster.nodes.iter_mut().for_each(Node::kill);
         let started = Instant::now();
         self.testnet.run().await?;
-        self.testnet.connect(false)?.put(b"bench/restart", b"").await?;
+        self.connect(0)?.put(b"bench/restart", b"").await?;
         Ok(started.elapsed())
     }
 
@@ -104,7 +115,7 @@ impl Cluster {
         sizes: Sizes,
     ) -> Result<Sample, Failure> {
         let run = || -> Result<_, Failure> {
-            let clients = [self.testnet.connect(false)?, self.testnet.connect(false)?];
+            let clients = [self.connect(0)?, self.connect(0)?];
             Ok(coordination::CoordinationRun {
                 clients,
                 warm_up: loops.warm_up,
@@ -117,9 +128,15 @@ impl Cluster {
                 self.bench(loops).await
             }
             Load::Steady => self.put_at_rate(STEADY_RATE, 0..=0, loops).await,
-            Load::Commands => self.commands(loops).await.map_err(load_failed),
+            Load::Commands => self.commands(loops).await,
             Load::Requests | Load::Flood | Load::Unequal | Load::Restarts => {
-                Sample::of_testnet(&self.testnet.measure(loops).await?)
+                let Measurement { load, mean_bundle, per_operation, .. } =
+                    self.testnet.measure(loops).await?;
+                Ok(Sample {
+                    cpu_us_per_op: per_operation.map(|it| it.cpu_us),
+                    mean_bundle,
+                    ..load.into()
+                })
             }
             Load::Gateway => {
                 let (_gateway, address) = self.start_gateway().await?;
@@ -153,49 +170,54 @@ impl Cluster {
         loops: &Loops,
     ) -> Result<Sample, Failure> {
         let clients = clients.map(|id| self.connect(id)).collect::<Result<Vec<_>, _>>()?;
-        let put = async |number: usize| {
-            let client = &clients[number % clients.len()];
-            let key = [client.prefix(), format!("steady/{number}").as_bytes()].concat();
-            Ok(client.put(&key, &vec![0; loops.size]).await.map(drop)?)
+        let put = async |number: u64| {
+            let key = format!("steady/{number}");
+            clients[number as usize % clients.len()]
+                .put(key.as_bytes(), &vec![0; loops.size])
+                .await
+                .map(drop)
         };
         // The first put of each opens its session.
-        try_join_all((0..clients.len()).map(&put)).await.map_err(load_failed)?;
-        open_loop::run(rate, loops, put).await.map_err(load_failed)
+        try_join_all((0..clients.len() as u64).map(&put)).await?;
+        let loops = at_rate(rate, loops);
+        Sample::of(&loops.record(vec![put; loops.clients as usize]).await?)
     }
 
     fn connect(&self, client: u32) -> Result<Client, Failure> {
-        let home = ClientHome::load(self.testnet.home().with_file_name(format!("client{client}")))?;
-        Ok(Client::connect_without_receipts(home)?.with_timeout(Testnet::TIMEOUT))
+        self.testnet.connect(client as usize, false)
+    }
+
+    /// The command line, with the home of the testnet's admin.
+    fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = Command::new(&self.client);
+        command.args(arguments).arg("--home").arg(self.testnet.cluster.client_home(0));
+        command.arg(format!("--timeout={}s", Testnet::TIMEOUT.as_secs()));
+        command
     }
 
     /// Runs `conclave put` or `conclave get`, one after the other.
-    async fn commands(&self, loops: &Loops) -> Result<Sample, Error> {
-        let run = |arguments: &[&str]| {
-            output_of(
-                Command::new(&self.client).arg("--home").arg(self.testnet.home()).args(arguments),
-            )
-        };
+    async fn commands(&self, loops: &Loops) -> Result<Sample, Failure> {
+        let run = |arguments: &[&str]| output_of(&mut self.command(arguments)).map(drop);
         let put = ["put", "bench/key", &"v".repeat(loops.size)];
         run(&put)?;
-        let arguments = if loops.reads { &["get", "bench/key"][..] } else { &put };
-        closed_loops::run(vec![async || Ok(run(arguments).map(drop)?)], loops).await
+        let arguments = if loops.reads.is_some() { &["get", "bench/key"][..] } else { &put };
+        Sample::of(&loops.record([async |_| run(arguments)]).await?)
     }
 
     /// Runs the build's own `conclave bench`, since its client is a part of its speed.
     async fn bench(&self, loops: &Loops) -> Result<Sample, Failure> {
-        let mut command = Command::new(&self.client);
-        command.args(["bench", "-w", "json", "--home"]).arg(self.testnet.home()).args([
+        let mut command = self.command(&["bench", "-w", "json"]);
+        command.args([
             format!("--clients={}", loops.clients),
             format!("--identities={}", loops.identities),
             format!("--size={}", loops.size),
-            if loops.reads {
+            if loops.reads.is_some() {
                 "--reads=linearizable".to_owned()
             } else {
                 format!("--ops-per-transaction={}", loops.puts)
             },
             format!("--warm-up={}ms", loops.warm_up.as_millis()),
             format!("--duration={}ms", loops.duration.as_millis()),
-            format!("--timeout={}s", Testnet::TIMEOUT.as_secs()),
         ]);
         let (mut bench, [out, log]) = self.spawn(&mut command, "bench")?;
         while bench.ended().is_none() {
@@ -208,50 +230,17 @@ impl Cluster {
 
     /// Starts a command, and returns it with the files that get its stdout and stderr.
     fn spawn(&self, command: &mut Command, name: &str) -> Result<(Process, [PathBuf; 2]), Failure> {
-        let [out, log] =
-            ["out", "log"].map(|it| self.testnet.home().with_file_name(format!("{name}.{it}")));
+        let [out, log] = ["out", "log"]
+            .map(|it| self.testnet.cluster.genesis.with_file_name(format!("{name}.{it}")));
         log_to(command, &log)?;
         command.stdout(File::create(&out).map_err(|error| Failure::file("write", &out, &error))?);
         Ok((Process::start(command)?, [out, log]))
     }
 
-    fn deploy_bank(&self, owners: usize, module: Option<Vec<u8>>) -> Result<(), Failure> {
-        // The replicas name their owners just after the switch of versions.
-        let started = Instant::now();
-        for owner in 0..owners {
-            while self.as_owner(owner, &["proposals"]).is_err()
-                && started.elapsed() < Testnet::TIMEOUT
-            {
-                std::thread::sleep(POLL_INTERVAL);
-            }
-        }
-        let file = self.testnet.home().with_file_name("bank.wasm");
-        if let Some(bytes) = &module {
-            std::fs::write(&file, bytes).map_err(|error| Failure::file("write", &file, &error))?;
-        }
-        let flag = ["--module", &file.to_string_lossy()];
-        let code = if module.is_some() { &flag[..] } else { &[] };
-        let id = self.as_owner(
-            0,
-            &[&["propose", "deploy", "bank", "1", "--setup", calls::SETUP], code].concat(),
-        )?;
-        (1..owners).try_for_each(|owner| {
-            self.as_owner(owner, &[&["approve", id.trim()], code].concat()).map(drop)
-        })
-    }
-
-    /// Runs a command with the key of a replica's owner, and returns what it prints.
-    fn as_owner(&self, replica: usize, arguments: &[&str]) -> Result<String, Failure> {
-        let home = self.testnet.home().with_file_name(format!("node{replica}/owner"));
-        output_of(Command::new(&self.client).arg("--home").arg(home).args(arguments))
-    }
-
     /// Starts the gateway, and waits until it has printed its address.
     async fn start_gateway(&self) -> Result<(Process, SocketAddr), Failure> {
-        let mut command = Command::new(&self.client);
-        command.arg("--home").arg(self.testnet.home());
-        command.args(["--timeout", &format!("{}s", Testnet::TIMEOUT.as_secs())]);
-        command.args(["gateway", "--listen", "127.0.0.1:0", "--allow-calls", "--stop-on-eof"]);
+        let mut command =
+            self.command(&["gateway", "--listen", "127.0.0.1:0", "--allow-calls", "--stop-on-eof"]);
         let (gateway, [out, log]) = self.spawn(&mut command, "gateway")?;
         let started = Instant::now();
         while started.elapsed() < Testnet::TIMEOUT {
@@ -268,11 +257,12 @@ impl Cluster {
 
 impl Nodes for Cluster {
     async fn stop(&mut self, node: usize) -> Result<(), Failure> {
-        self.testnet.stop_replica(node).await
+        self.testnet.cluster.nodes[node].stop().await
     }
 
     async fn start(&mut self, node: usize) -> Result<(), Failure> {
-        self.testnet.start_replica(node).await
+        self.testnet.cluster.nodes[node].start()?;
+        self.testnet.cluster.all_caught_up("a restarted replica to catch up").await.map(drop)
     }
 }
 

@@ -1,7 +1,6 @@
 //! The loads on watches, leases and locks. They run in this process, through the library.
 
-use conclave_client::cli::bench::recorder::{Recorder, TxnOutcome, Window};
-use conclave_client::cli::bench::schedule::Schedule;
+use conclave_client::cli::for_demo::{Recorder, Start, Window, repeat};
 use conclave_client::cli::output::Failure;
 use conclave_client::{Client, KeepAlive, WatchOptions, Watcher};
 use conclave_config::ExitCode;
@@ -13,7 +12,7 @@ use rand::Rng as _;
 use rustix::time::{ClockId, clock_gettime};
 use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
-use tokio::time::{sleep, sleep_until, timeout};
+use tokio::time::{sleep, timeout};
 
 use super::POLL_INTERVAL;
 use super::figures::Sample;
@@ -44,33 +43,29 @@ impl CoordinationRun {
         let watchers = try_join_all(watchers).await?;
 
         let origin = Instant::now();
-        let schedule = Schedule::new(origin, sizes.write_rate.into());
         let window = Window::new(origin, self.warm_up, self.duration);
         let [puts, events] = [(); 2].map(|()| RefCell::new(Recorder::new(window)));
-        let (next, undelivered) = (Cell::new(0), Cell::new(0_u64));
-        let write = async || loop {
-            let index = next.replace(next.get() + 1);
-            sleep_until(schedule.start_of(index).min(window.end).into()).await;
+        let undelivered = Cell::new(0_u64);
+        let write = async |Start { number, .. }| {
             let start = Instant::now();
-            if start >= window.end {
-                return Ok::<_, Failure>(());
-            }
             undelivered.set(undelivered.get() + 1);
-            writer.put(&key(index), &stamped(start - origin)).await?;
-            puts.borrow_mut().record(start, Instant::now(), 1, TxnOutcome::Committed);
+            writer.put(&key(number), &stamped(start - origin)).await?;
+            puts.borrow_mut().record(start, Instant::now(), 1);
+            Ok::<_, Failure>(())
         };
         let watch = async |mut watcher: Watcher| -> Result<(), Failure> {
             loop {
                 for event in watcher.next().await.map_err(failed)?.events {
                     let start = origin + stamp_of(&event.entry.value)?;
-                    events.borrow_mut().record(start, Instant::now(), 1, TxnOutcome::Committed);
+                    events.borrow_mut().record(start, Instant::now(), 1);
                     let left = undelivered.get().checked_sub(1);
                     undelivered.set(left.ok_or_else(|| failed("an event came twice"))?);
                 }
             }
         };
         let written = async {
-            try_join_all((0..IN_FLIGHT_MAX).map(|_| write())).await?;
+            let goes_on = |due: Instant| due.max(Instant::now()) < window.end;
+            repeat(vec![write; IN_FLIGHT_MAX], Some(sizes.write_rate.into()), goes_on).await?;
             let delivered = async {
                 while undelivered.get() > 0 {
                     sleep(POLL_INTERVAL).await;
@@ -82,7 +77,7 @@ impl CoordinationRun {
             written = written => written?,
             watched = try_join_all(watchers.into_iter().map(watch)) => drop(watched?),
         }
-        let event_p99_ms = Some(events.borrow().latencies().percentile_ms(99.0));
+        let event_p99_ms = Some(events.borrow().summary().p99_ms);
         Ok(Sample { event_p99_ms, ..Sample::of(&puts.borrow())? })
     }
 
@@ -125,7 +120,7 @@ impl CoordinationRun {
             };
             let acquire = async { Ok((waiter.lock(LOCK, LEASE_TTL).await?, Instant::now())) };
             let (start, (lock, acquired)) = tokio::try_join!(unlock, acquire)?;
-            recorder.record(start, acquired, 1, TxnOutcome::Committed);
+            recorder.record(start, acquired, 1);
             held = lock;
             if acquired >= window.end {
                 break;

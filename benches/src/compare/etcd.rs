@@ -2,7 +2,7 @@
 //!
 //! The clients call the leader, which spares etcd a hop, and are counted by the recorder of `conclave bench`.
 
-use conclave_client::cli::for_demo::{Loops, Network, log_to};
+use conclave_client::cli::for_demo::Loops;
 use conclave_client::cli::output::Failure;
 use conclave_config::ExitCode;
 use conclave_etcd::messages::Empty;
@@ -16,17 +16,13 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use tempfile::TempDir;
 use tokio::time::timeout;
 
 use super::POLL_INTERVAL;
-use super::closed_loops;
 use super::figures::Sample;
 use super::grpc::{Connection, Error};
-use super::open_loop;
 use super::plan::{Case, VALUE_BYTES};
-use super::program::{Installed, Server};
-use super::relay::Relays;
+use super::program::{Hosts, Installed};
 use super::restarts::{Balancer, Nodes};
 
 /// The most connections that the clients share.
@@ -35,7 +31,7 @@ const CONNECTIONS_MAX: u32 = 16;
 /// The size at which etcd refuses writes; its default of 2 GiB would end the plot of growth early.
 const QUOTA_BYTES: u64 = 64 << 30;
 
-/// The first node's ports, on a loopback address that the cluster has to itself.
+/// The ports of each node, on a loopback address that it has to itself.
 const CLIENT_PORT: u16 = 23790;
 const PEER_PORT: u16 = 23800;
 
@@ -45,14 +41,10 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// An installed etcd.
 pub(super) struct Program(pub(super) Installed);
 
-/// The running nodes. Dropping them kills their processes and removes their files.
+/// The running nodes.
 pub(super) struct Cluster {
-    nodes: Vec<Server>,
+    pub(super) hosts: Hosts,
     client_addresses: Vec<SocketAddr>,
-    relays: Relays,
-    _network: Network,
-    /// Fields are dropped in order, so the nodes are gone before their files.
-    _directory: TempDir,
 }
 
 impl Program {
@@ -65,65 +57,42 @@ impl Program {
     }
 
     /// Starts the nodes, and waits until one leads.
-    pub(super) async fn start(&self, case: &Case, directory: TempDir) -> Result<Cluster, Failure> {
-        let network = Network::take();
-        let (host, place) = (network.host(0), directory.path().to_owned());
-        let ids = || (0u16..).take(case.replicas);
-        let peer = |id: u16| format!("http://{host}:{}", PEER_PORT + id);
-        let members: Vec<String> = ids().map(|id| format!("node{id}={}", peer(id))).collect();
-        let mut cluster = Cluster {
-            nodes: Vec::new(),
-            client_addresses: Vec::new(),
-            relays: Relays::new(case.distant)?,
-            _network: network,
-            _directory: directory,
+    pub(super) async fn start(&self, case: &Case, mut hosts: Hosts) -> Result<Cluster, Failure> {
+        let addresses = |port| {
+            Vec::from_iter(
+                (0..case.replicas).map(|id| SocketAddr::from((hosts.network.host(id), port))),
+            )
         };
-        let log = |id: u16| place.join(format!("node{id}.log"));
-        for id in ids() {
-            let address = SocketAddr::from((host, CLIENT_PORT + id));
-            let (client, peer, name) = (format!("http://{address}"), peer(id), format!("node{id}"));
-            let listen = |front| cluster.relays.tcp(front).map(|back| format!("http://{back}"));
-            let (for_clients, for_peers) =
-                (listen(address)?, listen((host, PEER_PORT + id).into())?);
+        let (client_addresses, peers) = (addresses(CLIENT_PORT), addresses(PEER_PORT));
+        let members = Vec::from_iter(
+            peers.iter().enumerate().map(|(id, it)| format!("node{id}=http://{it}")),
+        );
+        for (id, (client, peer)) in client_addresses.iter().zip(peers).enumerate() {
             let mut node = Command::new(&self.0.path);
-            node.args(["--name", &name, "--data-dir"])
-                .arg(place.join(&name))
-                .args(["--listen-client-urls", &for_clients, "--advertise-client-urls", &client])
-                .args(["--listen-peer-urls", &for_peers, "--initial-advertise-peer-urls", &peer])
-                .args(["--initial-cluster", &members.join(",")])
-                .args(["--quota-backend-bytes", &QUOTA_BYTES.to_string()])
-                .args(["--logger", "zap", "--log-level", "error"]);
-            log_to(&mut node, &log(id))?;
-            cluster.nodes.push(Server::start(node)?);
-            cluster.client_addresses.push(address);
+            node.arg("--data-dir").arg(hosts.directory.path().join(id.to_string())).args([
+                format!("--name=node{id}"),
+                format!("--listen-client-urls=http://{}", hosts.listen(*client)?),
+                format!("--advertise-client-urls=http://{client}"),
+                format!("--listen-peer-urls=http://{}", hosts.listen(peer)?),
+                format!("--initial-advertise-peer-urls=http://{peer}"),
+                format!("--initial-cluster={}", members.join(",")),
+                format!("--quota-backend-bytes={QUOTA_BYTES}"),
+            ]);
+            node.args(["--logger=zap", "--log-level=error"]);
+            hosts.start(node)?;
         }
-        cluster.leader().await.map_err(|error| {
-            let log = std::fs::read_to_string(log(0)).unwrap_or_default();
-            failed(format_args!("{error}; its log ends: {}", log.lines().last().unwrap_or("")))
-        })?;
+        let cluster = Cluster { hosts, client_addresses };
+        let log =
+            |error| failed(format_args!("{error}; its log ends: {}", cluster.hosts.last_words()));
+        cluster.leader().await.map_err(log)?;
         Ok(cluster)
     }
 }
 
 impl Cluster {
-    pub(super) fn processes(&self) -> Vec<u32> {
-        self.nodes.iter().map(Server::id).collect()
-    }
-
     pub(super) async fn load(&self, loops: &Loops) -> Result<Sample, Failure> {
         let leader = self.leader().await.map_err(failed)?;
         load(leader, loops).await.map_err(failed)
-    }
-
-    /// Makes so many puts a second, on a connection of their own.
-    pub(super) async fn put_at_rate(&self, rate: u32, loops: &Loops) -> Result<Sample, Failure> {
-        let leader = self.leader().await.map_err(failed)?;
-        let connection = Connection::open(leader).await.map_err(failed)?;
-        let put = async |number| {
-            let put = Transaction::put(format!("steady/{number}"), vec![0; loops.size]);
-            timeout(PATIENCE, write(&connection, puts(put))).await?
-        };
-        open_loop::run(rate, loops, put).await.map_err(failed)
     }
 
     /// Restarts each node once under steady puts.
@@ -151,11 +120,11 @@ impl Cluster {
 
 impl Nodes for Cluster {
     async fn stop(&mut self, node: usize) -> Result<(), Failure> {
-        self.nodes[node].stop().await
+        self.hosts.stop(node).await
     }
 
     async fn start(&mut self, node: usize) -> Result<(), Failure> {
-        self.nodes[node].start_again()?;
+        self.hosts.start_again(node)?;
         let serves = async {
             while put_once(self.client_addresses[node], 0).await.is_err() {
                 tokio::time::sleep(POLL_INTERVAL).await;
@@ -193,13 +162,13 @@ async fn run(server: SocketAddr, loops: &Loops) -> Result<Sample, Error> {
     let workload = loops.workload(b"", fill).await?;
     let workload = &workload;
     let client = |connection| {
-        async move || match workload.key_to_read() {
+        async move |_| match workload.key_to_read() {
             Some(key) => read(connection, key).await,
             None => write(connection, puts(workload.puts())).await,
         }
     };
     let clients = connections.iter().cycle().take(loops.clients as usize).map(client);
-    closed_loops::run(clients.collect(), loops).await
+    Ok(Sample::of(&loops.record(clients).await?)?)
 }
 
 /// The puts of a load's transaction, as etcd takes them.

@@ -1,9 +1,7 @@
 //! Everything that a comparison has measured, as `figures.json` keeps it.
 
-use conclave_client::cli::bench::recorder::Recorder;
-use conclave_client::cli::for_demo::{BUILD, Machine, Measurement, number};
+use conclave_client::cli::for_demo::{BUILD, Machine, Recorder, Summary, number};
 use conclave_client::cli::output::Failure;
-use conclave_config::ExitCode;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::time::Duration;
@@ -38,22 +36,9 @@ pub(super) struct Sample {
 }
 
 impl Sample {
-    /// The counts and latencies of a load.
+    /// The counts and latencies of a load. It is an error if there are none.
     pub(super) fn of(recorder: &Recorder) -> Result<Self, Failure> {
-        if recorder.operations() == 0 {
-            let message = "no request began during the run; give it a longer --duration";
-            return Err(Failure::new(ExitCode::Error, message));
-        }
-        Ok(Self {
-            operations: recorder.operations(),
-            duration_s: recorder.elapsed().as_secs_f64(),
-            ops_per_second: recorder.operations_per_second(),
-            p50_ms: recorder.latencies().percentile_ms(50.0),
-            p99_ms: recorder.latencies().percentile_ms(99.0),
-            max_ms: Some(recorder.latencies().max_ms()),
-            errors: recorder.errors(),
-            ..Self::default()
-        })
+        recorder.verdict().map(|()| recorder.summary().into())
     }
 
     /// A load whose clients do not wait, and so know no latencies.
@@ -67,16 +52,27 @@ impl Sample {
         }
     }
 
-    /// Counts and latencies with the resources that a testnet used.
-    pub(super) fn of_testnet(measured: &Measurement) -> Result<Self, Failure> {
-        let cpu_us_per_op = measured.per_operation.as_ref().map(|used| used.cpu_us);
-        let mean_bundle = measured.mean_bundle;
-        Ok(Self { cpu_us_per_op, mean_bundle, ..Self::of(&measured.recorder)? })
-    }
-
     /// The cores of replicas and client together.
     pub(super) fn cores(&self) -> Option<f64> {
         Some(self.replicas_cores? + self.client_cores?)
+    }
+}
+
+impl From<Summary> for Sample {
+    fn from(summary: Summary) -> Self {
+        let Summary { operations, duration_s, ops_per_second, p50_ms, p99_ms, errors, .. } =
+            summary;
+        let max_ms = Some(summary.max_ms);
+        Self {
+            operations,
+            duration_s,
+            ops_per_second,
+            p50_ms,
+            p99_ms,
+            max_ms,
+            errors,
+            ..Self::default()
+        }
     }
 }
 

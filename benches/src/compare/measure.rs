@@ -5,8 +5,8 @@ use conclave_client::cli::output::Failure;
 use std::time::Duration;
 
 use super::figures::{Growth, Sample};
-use super::open_loop::{OCCASIONAL_WRITERS, STEADY_RATE};
-use super::plan::{Case, Load, Plan, System};
+use super::plan::{Case, Load, OCCASIONAL_WRITERS, Plan, STEADY_RATE, System, at_rate};
+use super::program::Hosts;
 use super::uplinks::Uplinks;
 use super::usage::{Readings, peak_memory};
 use super::{comet, conclave, etcd};
@@ -68,9 +68,11 @@ impl Bench<'_> {
         let directory = self.runner.directory()?;
         let programs = self.baseline.as_ref().filter(|_| case.baseline).unwrap_or(&self.conclave);
         Ok(match (case.system, &self.etcd, &self.comet) {
-            (System::Etcd, Some(etcd), _) => Cluster::Etcd(etcd.start(case, directory).await?),
+            (System::Etcd, Some(etcd), _) => {
+                Cluster::Etcd(etcd.start(case, Hosts::new(case, directory)?).await?)
+            }
             (System::Comet | System::CometDefaults, _, Some(comet)) => {
-                Cluster::Comet(comet.start(case, directory).await?)
+                Cluster::Comet(comet.start(case, Hosts::new(case, directory)?).await?)
             }
             _ => Cluster::Conclave(programs.start(case, directory).await?),
         })
@@ -81,8 +83,8 @@ impl Cluster {
     fn processes(&self) -> Vec<u32> {
         match self {
             Self::Conclave(it) => it.processes(),
-            Self::Etcd(it) => it.processes(),
-            Self::Comet(it) => it.processes(),
+            Self::Etcd(it) => it.hosts.processes(),
+            Self::Comet(it) => it.hosts.processes(),
         }
     }
 
@@ -98,7 +100,9 @@ impl Cluster {
         let main = async {
             match self {
                 Self::Conclave(it) => it.load(load, loops, plan.sizes).await,
-                Self::Etcd(it) if load == Load::Steady => it.put_at_rate(STEADY_RATE, loops).await,
+                Self::Etcd(it) if load == Load::Steady => {
+                    it.load(&at_rate(STEADY_RATE, loops)).await
+                }
                 Self::Etcd(it) => it.load(loops).await,
                 Self::Comet(it) => it.load(load, loops).await,
             }
@@ -123,7 +127,9 @@ impl Cluster {
         match self {
             _ if load != Load::Unequal => Ok(None),
             Self::Conclave(it) => it.put_at_rate(count, 1..=count, loops).await.map(Some),
-            Self::Etcd(it) => it.put_at_rate(count, loops).await.map(Some),
+            Self::Etcd(it) => {
+                it.load(&Loops { clients: 1, ..at_rate(count, loops) }).await.map(Some)
+            }
             Self::Comet(_) => Ok(None),
         }
     }

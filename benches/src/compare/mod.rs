@@ -3,11 +3,10 @@
 //!
 //! `plan` says which cases each row and plot needs, and the runner of `conclave bench --compare` measures them: each
 //! once in every round, on a new cluster. `measure` gives a case to its side, which is `conclave`, `etcd` or `comet`;
-//! `coordination` has the loads on watches, leases and locks, and `restarts` the rolling restart. `relay` makes hosts
-//! distant, and `uplinks` limits their links. `figures` holds the results, from which alone `table` and `plots` are made.
+//! `coordination` has the loads on watches, leases and locks, and `restarts` the rolling restart. `uplinks` limits the
+//! links of hosts. `figures` holds the results, from which alone `table` and `plots` are made.
 
 mod calls;
-mod closed_loops;
 mod comet;
 mod conclave;
 mod coordination;
@@ -16,11 +15,9 @@ mod figures;
 pub(crate) mod grpc;
 pub(crate) mod http;
 mod measure;
-mod open_loop;
 mod plan;
 mod plots;
 mod program;
-mod relay;
 mod restarts;
 mod table;
 mod uplinks;

@@ -1,7 +1,8 @@
 //! The rows and plots, and the cases that have to be measured for them.
 
 use clap::{Args, ValueEnum, value_parser};
-use conclave_client::cli::for_demo::{CURVE_CLIENTS, Keys, KeysOrder, Loops};
+use conclave_client::cli::for_demo::{CURVE_CLIENTS, Keys, KeysOrder, Level, Loops};
+use conclave_protocol::message::REQUEST_WINDOW;
 use conclave_protocol::protocols::Protocol;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -16,8 +17,14 @@ pub(super) const GROWTH_VALUE_BYTES: usize = 64;
 /// The time to live of leases and locks.
 pub(super) const LEASE_TTL: Duration = Duration::from_secs(10);
 
-/// The most replicas that Conclave allows with Raft.
-const RAFT_REPLICAS_MAX: usize = 9;
+/// The time from any distant host to any other.
+pub(super) const DELAY: Duration = Duration::from_millis(25);
+
+/// The puts a second of steady arrivals.
+pub(super) const STEADY_RATE: u32 = 500;
+
+/// The clients that each write once a second beside a busy one.
+pub(super) const OCCASIONAL_WRITERS: u32 = 3;
 
 /// A row of the table or a plot, as `--only` names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
@@ -84,9 +91,10 @@ pub(super) enum ComparisonPart {
 }
 
 /// A system that is measured.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum System {
+    #[default]
     Pbft,
     Raft,
     Etcd,
@@ -104,13 +112,9 @@ impl System {
 
     pub(super) fn name(self) -> &'static str {
         match self {
-            Self::Pbft => "PBFT",
-            Self::FastPbft => "fast-pbft",
-            Self::Raft => "Raft",
-            Self::Etcd => "etcd",
-            Self::Tendermint => "Tendermint",
             Self::Comet => "CometBFT",
             Self::CometDefaults => "CometBFT with its defaults",
+            _ => self.protocol().map_or("etcd", Protocol::title),
         }
     }
 
@@ -128,20 +132,7 @@ impl System {
     /// Closed loops of single puts, on the smallest cluster that tolerates one fault.
     pub(super) fn with(self, clients: u32) -> Case {
         let replicas = if matches!(self, Self::Raft | Self::Etcd) { 3 } else { 4 };
-        let (puts, identities, receipts, reads, load) = (1, 1, false, false, Load::Requests);
-        Case {
-            system: self,
-            replicas,
-            clients,
-            puts,
-            identities,
-            receipts,
-            reads,
-            load,
-            distant: false,
-            limited: false,
-            baseline: false,
-        }
+        Case { system: self, replicas, clients, puts: 1, identities: 1, ..Case::default() }
     }
 
     /// The same between distant hosts.
@@ -161,7 +152,8 @@ impl System {
 }
 
 /// A cluster and its load.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub(super) struct Case {
     pub(super) system: System,
     pub(super) replicas: usize,
@@ -174,16 +166,12 @@ pub(super) struct Case {
     pub(super) receipts: bool,
     /// Whether the clients make linearizable reads instead of puts.
     pub(super) reads: bool,
-    #[serde(default)]
     pub(super) load: Load,
-    /// Whether all hosts are behind relays.
-    #[serde(default)]
+    /// Whether all hosts are behind proxies.
     pub(super) distant: bool,
     /// Whether each node has a limited uplink.
-    #[serde(default)]
     pub(super) limited: bool,
     /// Whether the programs are those of `--baseline`.
-    #[serde(default)]
     pub(super) baseline: bool,
 }
 
@@ -254,6 +242,11 @@ impl Case {
         Self { baseline: true, ..self }
     }
 
+    /// Whether its protocol allows so many replicas.
+    fn is_possible(&self) -> bool {
+        self.system.protocol().is_none_or(|it| it.engine().replicas().contains(&self.replicas))
+    }
+
     /// How many times as long as others its run is. A run needs many blocks, and these may take a second each.
     pub(super) fn duration_factor(&self) -> u32 {
         if self.system == System::CometDefaults || self.load == Load::Flood || self.limited {
@@ -265,40 +258,43 @@ impl Case {
     /// Its puts or reads, for so long.
     pub(super) fn loops(&self, warm_up: Duration, duration: Duration) -> Loops {
         let Self { clients, puts, identities, receipts, reads, .. } = *self;
-        let (size, keys) = (VALUE_BYTES, Keys::default());
-        Loops { clients, identities, size, puts, keys, reads, receipts, warm_up, duration }
+        let (size, reads) = (VALUE_BYTES, reads.then_some(Level::Linearizable));
+        Loops {
+            clients,
+            identities,
+            size,
+            puts,
+            reads,
+            receipts,
+            warm_up,
+            duration,
+            ..Loops::default()
+        }
     }
 }
 
 impl fmt::Display for Case {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            system,
-            replicas,
-            clients,
-            puts,
-            identities,
-            receipts,
-            reads,
-            load,
-            distant,
-            limited,
-            baseline,
-        } = *self;
+        let Self { system, replicas, clients, puts, identities, load, .. } = *self;
         let plural = if clients == 1 { "" } else { "s" };
         write!(f, "{} on {replicas} replicas, {clients} client{plural}", system.name())?;
         let details = [
             (puts > 1, format!("{puts} puts in a transaction")),
             (identities > 1, format!("{identities} identities")),
-            (receipts, "receipts".to_owned()),
-            (reads, "reads".to_owned()),
+            (self.receipts, "receipts".to_owned()),
+            (self.reads, "reads".to_owned()),
             (load != Load::Requests, format!("{load:?}").to_lowercase()),
-            (distant, "distant".to_owned()),
-            (limited, "limited links".to_owned()),
-            (baseline, "baseline".to_owned()),
+            (self.distant, "distant".to_owned()),
+            (self.limited, "limited links".to_owned()),
+            (self.baseline, "baseline".to_owned()),
         ];
         details.iter().filter(|(applies, _)| *applies).try_for_each(|(_, it)| write!(f, ", {it}"))
     }
+}
+
+/// The same puts at a fixed rate.
+pub(super) fn at_rate(rate: u32, loops: &Loops) -> Loops {
+    Loops { clients: REQUEST_WINDOW as u32, rate: Some(rate.into()), ..*loops }
 }
 
 /// The figure that a row compares.
@@ -470,9 +466,7 @@ impl ComparisonPart {
             Self::Links => members
                 .iter()
                 .flat_map(|members| RIVALS.map(|systems| self.linked(systems, *members)))
-                .filter(|row| {
-                    row.cases[0].system != Raft || row.cases[0].replicas <= RAFT_REPLICAS_MAX
-                })
+                .filter(|row| row.cases[0].is_possible())
                 .collect(),
             Self::LatencyPlot | Self::GrowthPlot | Self::ReplicasPlot => Vec::new(),
         }
@@ -500,7 +494,7 @@ impl ComparisonPart {
         } else if self == Self::Steady {
             vec![in_delays("steady arrivals", Load::Steady, false)]
         } else if system == System::Etcd {
-            // TCP ends at the relays, so its handshake would cost nothing.
+            // TCP ends at the proxies, so its handshake would cost nothing.
             Vec::new()
         } else {
             let put = in_delays("`conclave put`", Load::Commands, false);

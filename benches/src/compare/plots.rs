@@ -1,7 +1,7 @@
-//! The plots, each an SVG file. The axes reach beyond the points, which leaves space for labels.
+//! The plots, each an SVG file.
 
 use conclave_client::cli::for_demo::{
-    Axis, CURVE_CLIENTS, Chart, Point, SIDES, Spread, curve, median_of, number,
+    CURVE_CLIENTS, Chart, Line, Mark, Summary, median_of, number,
 };
 
 use super::figures::{CaseRun, Figures, Sample};
@@ -13,47 +13,61 @@ const POINTS_MAX: usize = 16;
 
 /// The name and the content of each plot that was asked for and has figures.
 pub(super) fn all(figures: &Figures) -> Vec<(&'static str, String)> {
-    let plots = [
-        (ComparisonPart::LatencyPlot, "latency.svg", latency(figures)),
-        (ComparisonPart::GrowthPlot, "growth.svg", growth(figures)),
-        (ComparisonPart::ReplicasPlot, "replicas.svg", replicas(figures)),
-        (ComparisonPart::Links, "links.svg", links(figures)),
-    ];
-    let wanted = plots.into_iter().filter(|(part, ..)| figures.plan.has(*part));
-    wanted.filter_map(|(_, name, svg)| Some((name, svg?))).collect()
-}
-
-/// The points of one system.
-type Series = (System, Vec<(f64, f64)>);
-
-fn latency(figures: &Figures) -> Option<String> {
-    let runs = |system: System| -> Vec<Point> {
-        let runs = CURVE_CLIENTS.iter().flat_map(|clients| figures.runs_of(system.with(*clients)));
-        let point = |run: &CaseRun| {
-            let Sample { ops_per_second, p50_ms, p99_ms, .. } = run.sample;
-            Point { clients: run.case.clients, ops_per_second, p50_ms, p99_ms }
-        };
-        runs.map(point).collect()
+    use System::{Comet, Etcd, Pbft, Raft, Tendermint};
+    let (plan, rate) = (&figures.plan, "puts per second with 256 clients");
+    let by_members = |sizes: &[usize], case: &dyn Fn(usize) -> Case| {
+        let rates = |size| figures.runs_of(case(size)).map(|run| run.sample.ops_per_second);
+        sizes.iter().filter_map(|size| Some((*size as f64, median_of(rates(*size))?))).collect()
     };
-    let sides = System::PLOTTED.map(runs);
-    let mut chart = curve(&sides)?;
-    for system in System::PLOTTED.into_iter().filter(|it| !sides[*it as usize].is_empty()) {
-        chart.name(SIDES[system as usize], system.name());
-    }
-    Some(chart.file("Latency against throughput"))
-}
-
-fn growth(figures: &Figures) -> Option<String> {
-    let series = figures
+    let grown = figures
         .growth
         .iter()
         .filter(|it| !it.case.baseline)
-        .map(|it| (it.case.system, by_size(&it.samples)));
-    let series: Vec<Series> = series.collect();
-    let (x, y) = extent(&series)?;
-    let x = Axis::linear("keys in the ledger", 0.0, x.most);
-    let y = Axis::linear("puts per second, 100 in a transaction", 0.0, y.most * 1.15);
-    Some(draw(Chart::new(x, y), &series).file("Throughput against the size of the ledger"))
+        .map(|it| line(it.case.system, by_size(&it.samples)));
+    let axes = ["keys in the ledger", "puts per second, 100 in a transaction"];
+    let growth = Chart::new("Throughput against the size of the ledger", axes, grown.collect());
+    let mut sized = line(Pbft, by_members(&plan.replicas, &Case::of_replicas));
+    sized.mark = Mark::Dots(
+        sized
+            .points
+            .iter()
+            .map(|(replicas, rate)| format!("{replicas}: {}", number(*rate)))
+            .collect(),
+    );
+    let replicas = Chart::new(
+        "Throughput against the number of replicas",
+        ["replicas, all on one machine", rate],
+        vec![sized],
+    );
+    let linked = [Pbft, Tendermint, Raft, Etcd, Comet]
+        .map(|it| line(it, by_members(&plan.members, &|size| it.on_links(size))));
+    let members = format!("members, each with an uplink of {MBIT} Mbit/s");
+    let links =
+        Chart::new("Throughput against members on limited links", [&members, rate], linked.into());
+    let plots = [
+        (ComparisonPart::LatencyPlot, "latency.svg", latency(figures)),
+        (ComparisonPart::GrowthPlot, "growth.svg", growth),
+        (ComparisonPart::ReplicasPlot, "replicas.svg", replicas),
+        (ComparisonPart::Links, "links.svg", links),
+    ];
+    let wanted = plots.into_iter().filter(|(part, ..)| plan.has(*part));
+    wanted.filter_map(|(_, name, chart)| Some((name, chart.file()?))).collect()
+}
+
+/// A system has the same colour in all plots.
+fn line(system: System, points: Vec<(f64, f64)>) -> Line {
+    Line { side: (system as usize, system.name().to_owned()), mark: Mark::Dots(Vec::new()), points }
+}
+
+fn latency(figures: &Figures) -> Chart {
+    let point = |run: &CaseRun| {
+        let Sample { ops_per_second, p50_ms, p99_ms, .. } = run.sample;
+        (run.case.clients, Summary { ops_per_second, p50_ms, p99_ms, ..Summary::default() })
+    };
+    let runs = |system: System| {
+        CURVE_CLIENTS.iter().flat_map(|it| figures.runs_of(system.with(*it))).map(point).collect()
+    };
+    Chart::curve("write", System::PLOTTED.map(|it| (it.name().to_owned(), runs(it))).into())
 }
 
 /// The throughput of groups of runs that followed each other, each at the number of keys in its middle.
@@ -68,56 +82,6 @@ fn by_size(samples: &[Sample]) -> Vec<(f64, f64)> {
     let groups = samples.len().min(POINTS_MAX);
     let start = |group: usize| group * samples.len() / groups;
     (0..groups).map(|group| &samples[start(group)..start(group + 1)]).map(point).collect()
-}
-
-fn replicas(figures: &Figures) -> Option<String> {
-    let point = |replicas: &usize| {
-        let runs = figures.runs_of(Case::of_replicas(*replicas));
-        Some((*replicas as f64, median_of(runs.map(|run| run.sample.ops_per_second))?))
-    };
-    let mut points: Vec<_> = figures.plan.replicas.iter().filter_map(point).collect();
-    points.sort_by(|a, b| a.0.total_cmp(&b.0));
-    let series = [(System::Pbft, points)];
-    let (x, y) = extent(&series)?;
-    let x = Axis::linear("replicas, all on one machine", 0.0, x.most * 1.2);
-    let y = Axis::linear("puts per second with 256 clients", 0.0, y.most * 1.25);
-    let mut chart = draw(Chart::new(x, y), &series);
-    for point in &series[0].1 {
-        chart.label(*point, &format!("{}: {}", point.0, number(point.1)));
-    }
-    Some(chart.file("Throughput against the number of replicas"))
-}
-
-fn links(figures: &Figures) -> Option<String> {
-    use System::{Comet, Etcd, Pbft, Raft, Tendermint};
-    let series = [Pbft, Tendermint, Raft, Etcd, Comet].map(|system| {
-        let point = |members: &usize| {
-            let runs = figures.runs_of(system.on_links(*members));
-            Some((*members as f64, median_of(runs.map(|run| run.sample.ops_per_second))?))
-        };
-        (system, figures.plan.members.iter().filter_map(point).collect())
-    });
-    let (x, y) = extent(&series)?;
-    let members = format!("members, each with an uplink of {MBIT} Mbit/s");
-    let x = Axis::linear(&members, x.least, x.most.max(x.least + 1.0));
-    let y = Axis::linear("puts per second with 256 clients", 0.0, y.most * 1.15);
-    Some(draw(Chart::new(x, y), &series).file("Throughput against members on limited links"))
-}
-
-/// The ranges of both coordinates; `None` if there is no point.
-fn extent(series: &[Series]) -> Option<(Spread, Spread)> {
-    let points = || series.iter().flat_map(|(_, points)| points);
-    Spread::of(points().map(|it| it.0)).zip(Spread::of(points().map(|it| it.1)))
-}
-
-/// Draws a line for each system, which has the same colour in all plots.
-fn draw(mut chart: Chart, series: &[Series]) -> Chart {
-    for (system, points) in series.iter().filter(|(_, points)| !points.is_empty()) {
-        let class = SIDES[*system as usize];
-        chart.series(class, points);
-        chart.name(class, system.name());
-    }
-    chart
 }
 
 #[cfg(test)]

@@ -1,15 +1,19 @@
 //! Finds and runs the programs of the sides.
 
-use conclave_client::cli::for_demo::Process;
+use conclave_client::cli::for_demo::{Network, Process, log_to};
 use conclave_client::cli::output::Failure;
+use conclave_client::cli::proxy::{Proxies, behind};
 use conclave_config::ExitCode;
 use rustix::process::{Pid, Signal, kill_process};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
+use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
 use super::POLL_INTERVAL;
+use super::plan::{Case, DELAY};
 
 /// The longest wait for a server to stop.
 const STOP_TIME: Duration = Duration::from_secs(60);
@@ -42,37 +46,63 @@ impl Installed {
     }
 }
 
-/// A node of etcd or CometBFT. Dropping it kills its process.
-pub(super) struct Server {
-    command: Command,
-    process: Process,
+/// The nodes of etcd or CometBFT, and the place where they run. Dropping it kills their processes and removes their files.
+pub(super) struct Hosts {
+    nodes: Vec<(Command, Process)>,
+    /// Only distant hosts have proxies.
+    proxies: Option<Proxies>,
+    pub(super) network: Network,
+    /// Fields are dropped in order, so the nodes are gone before their files.
+    pub(super) directory: TempDir,
 }
 
-impl Server {
-    pub(super) fn start(mut command: Command) -> Result<Self, Failure> {
-        Ok(Self { process: Process::start(&mut command)?, command })
+impl Hosts {
+    pub(super) fn new(case: &Case, directory: TempDir) -> Result<Self, Failure> {
+        let proxies = case.distant.then(|| Proxies::start(&[], Vec::new())).transpose()?;
+        Ok(Self { nodes: Vec::new(), proxies, network: Network::take(), directory })
     }
 
-    pub(super) fn id(&self) -> u32 {
-        self.process.id()
+    /// The address on which a server has to listen, if it is known as `front`.
+    pub(super) fn listen(&self, front: SocketAddr) -> Result<SocketAddr, Failure> {
+        let Some(proxies) = &self.proxies else { return Ok(front) };
+        proxies.delay_streams(front, DELAY).map(|()| behind(front))
     }
 
-    /// Sends SIGTERM, and waits until the process has ended.
-    pub(super) async fn stop(&mut self) -> Result<(), Failure> {
+    /// Starts one more node.
+    pub(super) fn start(&mut self, mut command: Command) -> Result<(), Failure> {
+        log_to(&mut command, &self.directory.path().join("log"))?;
+        let process = Process::start(&mut command)?;
+        self.nodes.push((command, process));
+        Ok(())
+    }
+
+    pub(super) fn processes(&self) -> Vec<u32> {
+        self.nodes.iter().map(|(_, process)| process.id()).collect()
+    }
+
+    /// The last line that any node has logged.
+    pub(super) fn last_words(&self) -> String {
+        let log = std::fs::read_to_string(self.directory.path().join("log")).unwrap_or_default();
+        log.lines().last().unwrap_or_default().to_owned()
+    }
+
+    /// Sends SIGTERM to a node, and waits until it has ended.
+    pub(super) async fn stop(&mut self, node: usize) -> Result<(), Failure> {
         let failed = |why| Failure::new(ExitCode::Error, format!("a node does not stop: {why}"));
-        if let Some(pid) = Pid::from_raw(self.id().cast_signed()) {
+        let process = &mut self.nodes[node].1;
+        if let Some(pid) = Pid::from_raw(process.id().cast_signed()) {
             kill_process(pid, Signal::TERM).map_err(|error| failed(error.to_string()))?;
         }
         let ended = async {
-            while self.process.ended().is_none() {
+            while process.ended().is_none() {
                 sleep(POLL_INTERVAL).await;
             }
         };
         timeout(STOP_TIME, ended).await.map_err(|error| failed(error.to_string()))
     }
 
-    pub(super) fn start_again(&mut self) -> Result<(), Failure> {
-        self.process = Process::start(&mut self.command)?;
+    pub(super) fn start_again(&mut self, node: usize) -> Result<(), Failure> {
+        self.nodes[node].1 = Process::start(&mut self.nodes[node].0)?;
         Ok(())
     }
 }

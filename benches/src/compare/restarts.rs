@@ -1,14 +1,13 @@
 //! A rolling restart under steady puts: each node in turn is stopped in order, stays away for a while, and is started again.
 
-use conclave_client::cli::bench::recorder::{Recorder, TxnOutcome, Window};
+use conclave_client::cli::for_demo::{Recorder, Start, Window, repeat};
 use conclave_client::cli::output::Failure;
 use conclave_config::ExitCode;
-use futures_util::stream::{FuturesUnordered, TryStreamExt as _};
-use std::cell::Cell;
+use conclave_protocol::message::REQUEST_WINDOW;
+use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
-use std::pin::pin;
 use std::time::{Duration, Instant};
-use tokio::time::{interval, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use super::POLL_INTERVAL;
 use super::figures::Sample;
@@ -73,8 +72,9 @@ impl Balancer {
     ) -> Result<Sample, Failure> {
         let failed = |why| Failure::new(ExitCode::Error, format!("a put failed: {why}"));
         put().await.map_err(failed)?;
-        let start = Instant::now();
-        let mut restarts = pin!(async {
+        let (start, is_running, times) =
+            (Instant::now(), Cell::new(true), RefCell::new(Vec::new()));
+        let restarts = async {
             for node in 0..count {
                 sleep(PAUSE).await;
                 self.away.set(Some(node));
@@ -84,24 +84,17 @@ impl Balancer {
                 self.away.set(None);
             }
             sleep(PAUSE).await;
-            Ok::<_, Failure>(())
-        });
-        let timed = async |due: Instant| put().await.map(|()| (due, Instant::now()));
-        let (mut arrivals, mut puts) =
-            (interval(Duration::from_secs(1) / RATE), FuturesUnordered::new());
-        let mut times = Vec::new();
-        loop {
-            tokio::select! {
-                ended = &mut restarts => break ended?,
-                due = arrivals.tick() => puts.push(timed(due.into())),
-                time = puts.try_next(), if !puts.is_empty() => times.extend(time.map_err(failed)?),
-            }
-        }
+            is_running.set(false);
+            Ok(())
+        };
+        let timed = async |Start { due, .. }| {
+            put().await.map(|()| times.borrow_mut().push((due, Instant::now()))).map_err(failed)
+        };
+        let puts =
+            repeat(vec![timed; REQUEST_WINDOW as usize], Some(RATE.into()), |_| is_running.get());
+        tokio::try_join!(restarts, puts)?;
         let mut recorder = Recorder::new(Window::new(start, Duration::ZERO, start.elapsed()));
-        times.extend(puts.try_collect::<Vec<_>>().await.map_err(failed)?);
-        times
-            .into_iter()
-            .for_each(|(due, ended)| recorder.record(due, ended, 1, TxnOutcome::Committed));
+        times.take().into_iter().for_each(|(due, ended)| recorder.record(due, ended, 1));
         Sample::of(&recorder)
     }
 }

@@ -7,9 +7,10 @@ use serde_json::{Value, json};
 
 use super::comet::FLOOD_AHEAD;
 use super::figures::{CaseRun, Figures, Growth, Sample};
-use super::open_loop::{OCCASIONAL_WRITERS, STEADY_RATE};
-use super::plan::{Case, ComparisonPart, LEASE_TTL, Metric, Row, Sizes, System, VALUE_BYTES};
-use super::relay::DELAY;
+use super::plan::{
+    Case, ComparisonPart, DELAY, LEASE_TTL, Metric, OCCASIONAL_WRITERS, Row, STEADY_RATE, Sizes,
+    System, VALUE_BYTES,
+};
 use super::usage::UsagePerOperation;
 use super::{restarts, uplinks};
 
@@ -68,15 +69,10 @@ impl TableLine {
     }
 
     fn markdown(&self) -> String {
-        let cell = |spread: Option<Spread>, unit: &str| match spread {
-            None => String::new(),
-            Some(Spread { median, least, most }) if least == most => number(median) + unit,
-            Some(Spread { median, least, most }) => {
-                format!("{}{unit} ({} to {})", number(median), number(least), number(most))
-            }
-        };
-        let [first, second] =
-            [self.first, self.second].map(|it| cell(it, &format!(" {}", self.unit)));
+        let cell =
+            |spread: Option<Spread>, unit| spread.map_or(String::new(), |it| it.with_unit(unit));
+        let unit = format!(" {}", self.unit);
+        let [first, second] = [self.first, self.second].map(|it| cell(it, &unit));
         let bundle = self.mean_bundle.map(number).unwrap_or_default();
         format!("| {} | {} | {first} | {second} | {bundle} |\n", self.title, cell(self.ratio, ""))
     }
@@ -164,14 +160,8 @@ fn rate_of_ten_seconds<'a>(mut samples: impl Iterator<Item = &'a Sample>) -> f64
 /// The sentences that a reader needs to judge the figures.
 fn conditions(figures: &Figures) -> Vec<String> {
     let Figures { version, machine, plan, .. } = figures;
-    let known = |detail: &Option<String>| detail.clone().unwrap_or_else(|| "unknown".to_owned());
     let mut sentences = vec![
-        format!(
-            "Conclave {version} and its clients ran on one machine with {} cores (processor: {}; file system: {}).",
-            machine.cores,
-            known(&machine.processor),
-            known(&machine.file_system)
-        ),
+        format!("Conclave {version} and its clients ran on {machine}."),
         format!(
             "Each run took {} s after {} s of warm-up, on a new cluster, with closed loops and values of {VALUE_BYTES} bytes.",
             plan.duration_s, plan.warm_up_s

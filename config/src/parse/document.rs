@@ -220,7 +220,7 @@ impl<'a> Section<'a> {
             return Err(self.unexpected(
                 key,
                 value,
-                &format!("a list of tables, each under {name}"),
+                &format!("a list of tables, each under [[{key}]]"),
             ));
         };
         if items.len() > items_max {
@@ -240,7 +240,9 @@ impl<'a> Section<'a> {
         keys: &[&str],
     ) -> Result<Section<'a>, ConfigError> {
         let DeValue::Table(table) = value.get_ref() else {
-            return Err(self.unexpected(key, value, &format!("a table, under {name}")));
+            let place =
+                if name.starts_with('[') { format!("under {name}") } else { "in { }".to_owned() };
+            return Err(self.unexpected(key, value, &format!("a table, {place}")));
         };
         let line = Some(self.source.line(value.span().start));
         Section { source: self.source, name, table, line }.checked(keys)
@@ -410,7 +412,23 @@ impl<'a> Section<'a> {
         self.table.get(key).map(|value| self.source.line(value.span().start)).or(self.line)
     }
 
-    fn missing(&self, key: &str, expected: &str) -> ConfigError {
+    /// The number of the line that [`Self::line_of`] returns.
+    pub(crate) fn line_number(&self, key: &str) -> Option<usize> {
+        self.line_of(key).map(SourceLine::number)
+    }
+
+    /// The only one of these keys that the table has.
+    pub(crate) fn one_of<'k>(&self, keys: &[&'k str]) -> Result<&'k str, ConfigError> {
+        match Vec::from_iter(keys.iter().filter(|key| self.has(key)))[..] {
+            [key] => Ok(key),
+            _ => {
+                Err(self.error(format!("{} needs exactly one of: {}", self.name, keys.join(", "))))
+            }
+        }
+    }
+
+    /// The error for a key that is not there.
+    pub(crate) fn missing(&self, key: &str, expected: &str) -> ConfigError {
         self.error(format!("`{key}` is missing in {}; expected {expected}", self.name))
     }
 

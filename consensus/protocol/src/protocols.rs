@@ -88,6 +88,18 @@ impl Protocol {
         }
     }
 
+    /// Its name in a sentence.
+    #[must_use]
+    pub const fn title(self) -> &'static str {
+        match self {
+            Self::Pbft | Self::Tendermint | Self::Raft => self.engine().title(),
+            Self::FastPbft => self.name(),
+            Self::Paxos => "Paxos",
+            Self::Vsr => "VSR",
+            Self::Zab => "ZAB",
+        }
+    }
+
     /// Its word for the time in which one replica leads. ZAB's is "epoch", which means a list of members here.
     #[must_use]
     pub const fn view_or_term(self) -> &'static str {

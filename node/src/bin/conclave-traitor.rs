@@ -24,7 +24,7 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run the replica of a home, and attack; a replica of a Raft cluster lies to its clients
+    /// Run the replica of a home, and attack; a replica of a Raft cluster lies to its clients, from the start
     Start {
         /// The replica's home: the directory of node.toml
         #[arg(long)]
@@ -39,7 +39,7 @@ enum Command {
         #[arg(long, value_name = "FILE")]
         signal: Option<PathBuf>,
         /// Lie to clients as a replica of a Raft cluster does: confirm their writes, and tell no other replica
-        #[arg(long, conflicts_with_all = ["attack", "signal"])]
+        #[arg(long, conflicts_with = "attack")]
         alone: bool,
     },
     /// Replace a text in a block of a stopped replica, with valid checksums in its database
@@ -73,8 +73,7 @@ fn main() -> ExitCode {
         }
         Command::Alter { home, height, old, new } => alter(&home, height, &old, &new),
         Command::Start { home, stop_on_eof, attack, signal, alone } => {
-            let treason = if alone { Treason::Alone } else { Treason::Attack { attack, signal } };
-            start(&home, stop_on_eof, treason)
+            start(&home, stop_on_eof, Treason { attack: (!alone).then_some(attack), signal })
         }
     };
     match done {

@@ -81,23 +81,21 @@ pub(crate) enum TraitorVerdict<M = Message> {
 
 /// The treason of a process, which can have only one.
 #[derive(Clone, Debug)]
-pub enum Treason {
-    /// It attacks its peers.
-    Attack {
-        /// The attack.
-        attack: Attack,
-        /// It attacks while this file is there, and is correct while it is not; without a file it attacks always.
-        signal: Option<PathBuf>,
-    },
-    /// It confirms writes to its clients, and tells no other replica what they wrote.
-    Alone,
+pub struct Treason {
+    /// Its attack on its peers. Without one it confirms writes to its clients, and tells no other replica what they wrote.
+    pub attack: Option<Attack>,
+    /// It is correct while this file is not there; without a file it lies from the start. Once it has confirmed a write alone, it goes on so.
+    pub signal: Option<PathBuf>,
 }
 
 impl Treason {
+    fn is_signalled(&self) -> bool {
+        self.signal.as_ref().is_none_or(|signal| signal.exists())
+    }
+
     /// The attack that runs now, if any.
     fn active(&self) -> Option<Attack> {
-        let Self::Attack { attack, signal } = self else { return None };
-        signal.as_ref().is_none_or(|signal| signal.exists()).then_some(*attack)
+        self.attack.filter(|_| self.is_signalled())
     }
 }
 
@@ -130,7 +128,7 @@ static TREASON: OnceLock<Treason> = OnceLock::new();
 pub fn start_around<E: Honest>(treason: Treason) -> EngineStart<Traitor<E>> {
     let treason = TREASON.get_or_init(|| treason);
     tracing::warn!(?treason, "this replica is a traitor");
-    if matches!(treason, Treason::Attack { attack: Attack::FalseEvents, .. }) {
+    if treason.attack == Some(Attack::FalseEvents) {
         let _ = TAMPER.set(|report| {
             if TREASON.get().and_then(Treason::active).is_some() {
                 false_events::falsify(report);
@@ -138,14 +136,16 @@ pub fn start_around<E: Honest>(treason: Treason) -> EngineStart<Traitor<E>> {
         });
     }
     let lost_journal = LostJournal::Rejoin(rejoin_marker);
-    EngineStart { lost_journal, hands_over: false, recover: recover::<E> }
+    // One that waits for its signal may be asked to pass on the lead.
+    EngineStart { lost_journal, hands_over: treason.signal.is_some(), recover: recover::<E> }
 }
 
 fn recover<E: Honest>(from: Recovery) -> Recovered<Traitor<E>> {
     let treason = TREASON.get().ok_or("no treason was chosen")?;
     let config = &from.config;
     let context = AttackContext::new(config.id, config.key.clone(), &config.genesis, config.seed);
-    let alone = matches!(treason, Treason::Alone).then(|| LonePrimary::new(from.tip.height));
+    let alone =
+        treason.attack.is_none().then(|| LonePrimary::new(from.tip.height, treason.is_signalled()));
     let (honest, effects) = E::start(from)?;
     let (attack, held, ledger) = (treason.active(), VecDeque::new(), StaleLedger::new());
     let mut traitor = Traitor { honest, treason, attack, alone, context, held, ledger, now_ms: 0 };
@@ -162,7 +162,7 @@ impl<E: Honest> Traitor<E> {
 
     fn rewrite(&mut self, mut effects: Vec<Effect<E::Message>>) -> Effects<E> {
         if let Some(alone) = &mut self.alone {
-            effects = effects.into_iter().filter_map(|it| alone.rewrite::<E>(it)).collect();
+            effects = alone.rewrite::<E>(effects);
         }
         let effects = if self.attack == Some(Attack::StaleReads) {
             self.ledger.freeze(effects)
@@ -219,6 +219,9 @@ impl<E: Honest> Traitor<E> {
             out.extend(released.map(|(_, to, message)| send(to, TraitorMessage::Message(message))));
         }
         self.attack = self.treason.active();
+        if let Some(alone) = &mut self.alone {
+            alone.may_lie = self.treason.is_signalled();
+        }
         let Some(attack) = self.attack else { return out };
         let (status, others) = (self.honest.status(), self.others());
         for to in others {

@@ -1,6 +1,6 @@
 //! `demo --view`: shows the story on a page, step by step, and then lets the audience break the cluster.
 
-use conclave_client::cli::for_demo::{Act, Ask, Cluster, Harm, Page, find_program};
+use conclave_client::cli::for_demo::{Act, Ask, Cluster, Harm, Page, TRAITOR, find_program};
 use conclave_client::cli::output::{Failure, print};
 use conclave_client::cli::proxy::{Link, Proxies, behind};
 use conclave_config::ExitCode;
@@ -11,7 +11,6 @@ use std::time::Duration;
 use super::members::{NEWCOMER, newcomer_address};
 use super::slides;
 use super::story::{ORGANIZATIONS, Story};
-use super::traitor::PROGRAM;
 
 /// The longest wait for a replica that restarts as a traitor, or after it was one.
 const RESTART_MAX: Duration = Duration::from_secs(10);
@@ -193,8 +192,8 @@ impl Audience {
     }
 
     async fn lie(&mut self, id: usize) -> Result<&'static str, Failure> {
-        let Some(program) = find_program(&self.cluster.binary, PROGRAM) else {
-            return Err(Failure::new(ExitCode::Io, format!("{PROGRAM} is not installed")));
+        let Some(program) = find_program(&self.cluster.binary, TRAITOR) else {
+            return Err(Failure::new(ExitCode::Io, format!("{TRAITOR} is not installed")));
         };
         let leads = self.story.protocol.rotates() || self.cluster.primary().await? == id;
         // A liar that leads must not be exposed while the lead is still on its way back to it.
@@ -203,14 +202,14 @@ impl Audience {
         node.stop().await?;
         node.use_program(&program);
         // A replica that does not lead proposes no batches, so it lies about checkpoints.
-        node.arguments = if leads { Vec::new() } else { vec!["--attack", "checkpoints"] };
+        node.arguments = if leads { Vec::new() } else { vec!["--attack=checkpoints".to_owned()] };
         node.start()?;
         self.until_it_votes(id).await;
         if !leads {
             return Ok("its replica now signs two different states of the ledger for one block");
         }
         // The replica has handed over at its stop.
-        self.story.give_lead(&mut self.cluster, id).await?;
+        self.cluster.give_lead(id).await?;
         Ok("its replica now proposes different contents for one block")
     }
 }

@@ -2,7 +2,9 @@
 //! lies costs. In the second, the leader of each confirms writes that it tells no other replica, and the clients of the
 //! cluster that tolerates only crashes lose them.
 
-use conclave_client::cli::for_demo::{Cluster, Contender, Deceit, Shape, Writers, find_program};
+use conclave_client::cli::for_demo::{
+    Cluster, Contender, Deceit, Shape, TRAITOR, Writers, find_program,
+};
 use conclave_client::cli::output::Failure;
 use conclave_client::text::thousands;
 use conclave_protocol::frames::client_wire::NodeStatus;
@@ -13,7 +15,6 @@ use std::time::{Duration, Instant};
 
 use super::slides;
 use super::story::{ORGANIZATIONS, PATIENCE, Story, count_written, wrong};
-use super::traitor::PROGRAM;
 
 /// The time for which the load warms up, and the time for which it is then measured.
 const WARM_UP: Duration = Duration::from_millis(1000);
@@ -78,8 +79,7 @@ impl Story {
             replicas,
             clients: 2,
             organizations,
-            receipts: false,
-            rejoin_interval_ms: None,
+            ..Shape::default()
         };
         self.stage.waiting(&format!("{replicas} new replicas run {protocol}"));
         let mut cluster = Cluster::start(&self.binary, &directory, &shape)?;
@@ -120,7 +120,7 @@ impl Story {
         self.stage
             .step(slides::DECEIT, "In each, the replica that leads lies to its clients")
             .await?;
-        let Some(program) = find_program(&self.binary, PROGRAM) else { return self.skip_lie() };
+        let Some(program) = find_program(&self.binary, TRAITOR) else { return self.skip_lie() };
         self.stage.say(
             "it tells writers that their writes are safe, and no other replica what they wrote",
         )?;

@@ -70,6 +70,7 @@ impl Story {
     /// Makes the cluster of the story, without starting its replicas.
     pub(super) fn make(&self, rejoin_interval_ms: Option<u64>) -> Result<Cluster, Failure> {
         let shape = Shape {
+            spare_clients: 0,
             name: "trade-ledger",
             protocol: self.protocol.into(),
             replicas: ORGANIZATIONS.len(),

@@ -1,6 +1,6 @@
 //! Changes a stored block, as an administrator or a failing disk would, and lets `ledger verify` find it.
 
-use conclave_client::cli::for_demo::{Cluster, find_program, run_node};
+use conclave_client::cli::for_demo::{Cluster, TRAITOR, find_program, run_node};
 use conclave_client::cli::output::Failure;
 use conclave_protocol::kv::Transaction;
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
@@ -10,7 +10,6 @@ use super::commands::{run, succeeded};
 use super::data::{FORGED, INSURED};
 use super::slides;
 use super::story::{ORGANIZATIONS, Story, backup_other_than, wrong};
-use super::traitor::PROGRAM;
 
 /// The length of the value that marks the block to damage. The value is random, so that no compression changes it and
 /// it is found on the disk.
@@ -29,7 +28,7 @@ impl Story {
         let organization = ORGANIZATIONS[victim];
         let title = format!("An administrator of {organization} rewrites a block");
         self.stage.step(slides::TAMPER, &title).await?;
-        let Some(program) = find_program(&self.binary, PROGRAM) else { return self.skip_lie() };
+        let Some(program) = find_program(&self.binary, TRAITOR) else { return self.skip_lie() };
         let home = self.stop_and_verify(cluster, victim, height).await?;
         let (path, block) = (home.to_string_lossy(), height.to_string());
         let alter = |old, new| ["alter", "--home", &path, &block, old, new];

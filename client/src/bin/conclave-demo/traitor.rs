@@ -1,24 +1,16 @@
 //! The step of the story in which the leading replica lies, and the others prove it by what it signed.
 
-use conclave_client::cli::for_demo::{Cluster, Writers, check_evidence, find_program};
+use conclave_client::cli::for_demo::{Cluster, TRAITOR, Writers, check_evidence, find_program};
 use conclave_client::cli::output::Failure;
 use conclave_client::text::thousands;
 use conclave_config::genesis;
 use conclave_protocol::evidence::ProvenEvidence;
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
-use super::commands::run;
 use super::custody::TAKER;
 use super::slides;
 use super::story::{LOAD_AFTER, ORGANIZATIONS, Story, count_written, leads_now, wrong};
-
-/// The program of a replica that lies; it is installed with `conclave-node`.
-pub(super) const PROGRAM: &str = "conclave-traitor";
-
-/// The pause after each transfer of the lead.
-const TRANSFER_PAUSE: Duration = Duration::from_millis(250);
 
 /// The replicas that must not be expelled: that of the organization whose client serves the page, and that of the
 /// shipment's holder.
@@ -40,7 +32,7 @@ impl Story {
             (slides::LIE, "The replica that leads")
         };
         self.stage.step(slide, &format!("{liar} tells each of the others another batch")).await?;
-        let Some(program) = find_program(&self.binary, PROGRAM) else {
+        let Some(program) = find_program(&self.binary, TRAITOR) else {
             return self.skip_lie().map(|()| None);
         };
         let paused = self.traffic.pause().await;
@@ -91,7 +83,7 @@ impl Story {
 
     /// Ends a step that needs the program that lies, where that is not installed.
     pub(super) fn skip_lie(&mut self) -> Result<(), Failure> {
-        let reason = format!("{PROGRAM} is missing, which is installed with conclave-node");
+        let reason = format!("{TRAITOR} is missing, which is installed with conclave-node");
         self.stage.done(slides::skipped(&reason), &format!("skipped: {reason}"))
     }
 
@@ -101,7 +93,7 @@ impl Story {
         &mut self,
         cluster: &mut Cluster,
         program: &Path,
-        arguments: &[&'static str],
+        arguments: &[&str],
         spared: &[usize],
     ) -> Result<usize, Failure> {
         let mut id = cluster.primary().await?;
@@ -111,39 +103,12 @@ impl Story {
         let node = &mut cluster.nodes[id];
         node.stop().await?;
         node.use_program(program);
-        node.arguments = arguments.to_vec();
+        node.arguments = arguments.iter().map(|it| (*it).to_owned()).collect();
         node.start()?;
         self.stage.waiting("until the traitor leads");
         cluster.all_caught_up("the traitor to be let in").await?;
-        self.give_lead(cluster, id).await?;
+        cluster.give_lead(id).await?;
         Ok(id)
-    }
-
-    /// Lets this replica lead, as the leaders' operators would. Where replicas propose in turn, its turn comes anyway.
-    pub(super) async fn give_lead(&self, cluster: &mut Cluster, id: usize) -> Result<(), Failure> {
-        let (began, mut refusal) = (Instant::now(), Vec::new());
-        while began.elapsed() < cluster.patience() {
-            let leader = cluster.primary().await?;
-            if leader == id || self.protocol.rotates() {
-                return Ok(());
-            }
-            let (home, count) = (cluster.nodes[leader].home.to_string_lossy(), cluster.nodes.len());
-            let mut turns = (1..count).map(|step| (leader + step) % count);
-            let next = turns.find(|it| cluster.nodes[*it].is_member()).unwrap_or(id);
-            // The leader refuses until it has heard that a restarted replica has caught up. It also refuses to skip members twice
-            // in ten minutes, which its successor may still do.
-            for to in [id, next] {
-                let transfer = ["transfer-leadership", "--home", &home, "--to", &to.to_string()];
-                let output = run(&cluster.binary, &transfer).await?;
-                if output.status.success() {
-                    break;
-                }
-                refusal = output.stderr;
-            }
-            tokio::time::sleep(TRANSFER_PAUSE).await;
-        }
-        let refusal = String::from_utf8_lossy(&refusal);
-        Err(wrong(format!("the traitor does not come to lead: {}", refusal.trim())))
     }
 }
 

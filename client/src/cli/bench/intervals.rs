@@ -8,9 +8,8 @@ use std::io::Write as _;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
-use super::load::Load;
-use super::load_progress::LoadProgress;
-use super::recorder::Window;
+use super::load::{Load, LoadProgress};
+use super::recorder::rounded;
 use super::usage::UsageSample;
 
 /// The length of every interval but the last, which ends with the load.
@@ -46,14 +45,16 @@ struct Sample {
 /// printed to stderr when it ends; `unit` is the word for the load's operations there.
 pub(super) async fn watch(
     client: &Client,
-    load: &Load,
-    window: Window,
+    load: &Load<'_>,
     unit: &str,
     mut ended: oneshot::Receiver<()>,
 ) -> Vec<Interval> {
+    let window = load.window;
     let sample = async || Sample {
         elapsed: window.start.elapsed(),
-        progress: load.next_interval(),
+        progress: load
+            .progress
+            .replace_with(|it| LoadProgress { total: it.total, ..LoadProgress::default() }),
         usage: UsageSample::read(client).await,
     };
     // Waits for that moment, and returns whether the load still runs then. Past the window it waits for the load's end.
@@ -86,7 +87,6 @@ pub(super) async fn watch(
 
 impl Interval {
     fn between(before: &Sample, after: &Sample, first_view: Option<u64>) -> Self {
-        let rounded = |value: f64| (value * 1000.0).round() / 1000.0;
         let LoadProgress { total, operations, longest_wait } = after.progress;
         let seconds = after.elapsed.saturating_sub(before.elapsed).as_secs_f64();
         let used = before.usage.used(&after.usage).filter(|_| operations > 0);

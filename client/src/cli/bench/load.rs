@@ -1,171 +1,181 @@
-//! Runs a load: closed loops, or an open one.
+//! Runs loops against a cluster of Conclave.
 
 use conclave_client_lib::internal::Signing;
 use conclave_client_lib::{ApplicationError, Client, ClientError};
-use parking_lot::Mutex;
+use conclave_config::ExitCode;
+use conclave_config::home::client_config::ClientHome;
+use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use tokio::sync::mpsc;
-use tokio::task::JoinSet;
 
 use super::history::History;
-use super::load_progress::LoadProgress;
-use super::recorder::{Recorder, TxnOutcome, Window};
-use super::schedule::{Schedule, pace};
-use super::workload::Workload;
+use super::identities::spread;
+use super::loops::{Loops, Start, repeat};
+use super::recorder::{Recorder, Window};
+use super::workload::{Call, Workload};
 use crate::cli::output::Failure;
-use conclave_config::ExitCode;
-
-/// Scheduled starts that may wait for a worker.
-const DUE_MAX: usize = 1024;
-
-/// The time after the end of the measurement within which a scheduled transaction may still start.
-const GRACE: Duration = Duration::from_secs(1);
 
 /// The most keys whose last value a client remembers.
 const SEEN_MAX: usize = 4096;
 
-/// A load with its measurements.
-#[derive(Clone)]
-pub(super) struct Load(Arc<LoadState>);
+/// What the loops send.
+pub(super) enum Requests {
+    /// The puts or reads of the [`Loops`].
+    Store,
+    /// Calls, with the number of the next one. It outlasts a load, so that a second one on the same cluster repeats no call.
+    Calls(Call, Cell<u64>),
+    /// The operations of a history, on so many shared keys.
+    History(RefCell<History>, u32),
+}
 
-struct LoadState {
+/// A load with its measurements.
+pub(super) struct Load<'a> {
+    loops: &'a Loops,
+    requests: &'a Requests,
     /// The loops take these in turn.
     identities: Vec<Client>,
     workload: Workload,
-    window: Window,
-    keys: u32,
-    recorder: Mutex<Recorder>,
-    progress: Mutex<LoadProgress>,
-    history: Option<Mutex<History>>,
-    failures: Mutex<Failures>,
-    /// Set to end the load early, because every transaction would be refused or the history cannot
-    /// be written.
-    stop: AtomicBool,
+    pub(super) window: Window,
+    pub(super) recorder: RefCell<Recorder>,
+    pub(super) progress: RefCell<LoadProgress>,
 }
 
-#[derive(Default)]
-struct Failures {
-    first: Option<String>,
-    refused: Option<Failure>,
-    history: Option<std::io::Error>,
+/// The progress of a load. Unlike the `Recorder`, it counts a transaction when that ends, because the line for an interval is
+/// printed at once and cannot wait for the transactions in flight.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(super) struct LoadProgress {
+    /// Operations committed since the load began, which includes the warm-up.
+    pub(super) total: u64,
+    /// Operations committed in this interval.
+    pub(super) operations: u64,
+    /// The longest wait of a transaction that ended in this interval, even by failing; `None` if none ended.
+    pub(super) longest_wait: Option<Duration>,
 }
 
-/// The measurements of a load.
-pub(super) struct Measured {
-    pub(super) recorder: Recorder,
-    /// The first failure of a transaction.
-    pub(super) first_failure: Option<String>,
+impl LoadProgress {
+    /// Records the end of a transaction, which has committed so many operations.
+    fn record(&mut self, wait: Duration, operations: u64) {
+        self.total += operations;
+        self.operations += operations;
+        self.longest_wait = self.longest_wait.max(Some(wait));
+    }
 }
 
-impl Load {
-    /// A load whose loops are spread over these identities. `keys` is the number of shared keys in a history.
-    pub(super) fn new(
-        identities: Vec<Client>,
-        workload: Workload,
-        window: Window,
-        history: Option<History>,
-        keys: u32,
-    ) -> Self {
-        Self(Arc::new(LoadState {
-            identities,
-            workload,
-            window,
-            keys,
-            recorder: Mutex::new(Recorder::new(window)),
-            progress: Mutex::default(),
-            history: history.map(Mutex::new),
-            failures: Mutex::default(),
-            stop: AtomicBool::new(false),
-        }))
+/// The keys' values as one client last saw them.
+type Seen = HashMap<String, String>;
+
+/// The failure of one transaction or call.
+struct Failed {
+    failure: Failure,
+    /// Whether the following ones would fail alike, so that the load has to end.
+    would_recur: bool,
+}
+
+impl<'a> Load<'a> {
+    /// Prepares a load for `client` of this home, or for the identities that it adds, and lets `measure` run it.
+    pub(super) async fn with<T>(
+        (client, home): (&Client, ClientHome),
+        loops: &'a Loops,
+        requests: &'a Requests,
+        measure: impl AsyncFnOnce(&Self) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let consistency =
+            loops.reads.map(|level| level.consistency(client.genesis())).transpose()?;
+        // Its values are random, and no secrets.
+        let client = &client.clone().with_public_prefix("");
+        prepare(client, loops.size).await?;
+        spread(client, home, loops.identities, async |identities| {
+            let write = async |puts| client.transact(&puts).await.map(drop);
+            let (workload, window) =
+                (loops.workload(client.prefix(), write).await?, loops.window());
+            let consistent = |it: Client| it.with_consistency(consistency.unwrap_or_default());
+            let identities = identities.into_iter().map(consistent).collect();
+            let (recorder, progress) = (Recorder::new(window).into(), RefCell::default());
+            measure(&Self { loops, requests, identities, workload, window, recorder, progress })
+                .await
+        })
+        .await
     }
 
-    /// Runs `clients` closed loops: each sends its next transaction when the last one was answered.
-    pub(super) async fn closed(&self, clients: u32) {
-        let mut loops = JoinSet::new();
-        for client in 0..clients {
-            let shared = Arc::clone(&self.0);
-            loops.spawn(async move {
-                let mut seen = HashMap::new();
-                while Instant::now() < shared.window.end && !shared.stopped() {
-                    shared.one(client, &mut seen, Instant::now()).await;
-                }
-            });
-        }
-        loops.join_all().await;
-    }
-
-    /// Runs an open loop: transactions start by a schedule, and at most `clients` of them are on
-    /// their way.
-    pub(super) async fn open(&self, clients: u32, rate: f64) {
-        let (due, starts) = mpsc::channel(DUE_MAX);
-        let schedule = Schedule::new(Instant::now(), rate);
-        let shared = Arc::clone(&self.0);
-        let pacer = tokio::task::spawn_blocking(move || {
-            let goes_on = || !shared.stopped();
-            pace(schedule, shared.window.end, &due, goes_on, |start| shared.unsent(start));
+    /// Runs the load. Returns what `read` finds after the warm-up and at the end, and the requests for each signature in between.
+    pub(super) async fn run<T>(
+        &self,
+        read: impl AsyncFn() -> T,
+    ) -> Result<([T; 2], Option<f64>), Failure> {
+        let at_start = async {
+            tokio::time::sleep_until(self.window.start.into()).await;
+            Ok((self.signing(), read().await))
+        };
+        let clients = (0..self.loops.clients).map(|client| {
+            let mut seen = Seen::new();
+            async move |Start { due, .. }| self.one(client, &mut seen, due).await
         });
-        let starts = Arc::new(tokio::sync::Mutex::new(starts));
-        let mut workers = JoinSet::new();
-        for client in 0..clients {
-            let shared = Arc::clone(&self.0);
-            let starts = Arc::clone(&starts);
-            workers.spawn(async move {
-                let mut seen = HashMap::new();
-                loop {
-                    let next = starts.lock().await.recv().await;
-                    let Some(start) = next else { return };
-                    if Instant::now() > shared.window.end + GRACE || shared.stopped() {
-                        shared.unsent(start);
-                    } else {
-                        shared.one(client, &mut seen, start).await;
-                    }
-                }
-            });
+        let all = repeat(clients, self.loops.rate, |due| due < self.window.end);
+        let ((before, first), ()) = tokio::try_join!(at_start, all)?;
+        if let Requests::History(history, _) = self.requests {
+            history.borrow_mut().flush().map_err(unwritten)?;
         }
-        workers.join_all().await;
-        // The pacer has ended, because its channel is closed. If it panicked, that was reported
-        // already.
-        let _ = pacer.await;
+        let after = self.signing();
+        let (requests, signatures) =
+            (after.requests - before.requests, after.signatures - before.signatures);
+        Ok(([first, read().await], (signatures > 0).then(|| requests as f64 / signatures as f64)))
     }
 
     /// The requests and signatures of all identities so far.
-    pub(super) fn signing(&self) -> Signing {
-        let each = || self.0.identities.iter().map(Client::signing);
+    fn signing(&self) -> Signing {
+        let each = || self.identities.iter().map(Client::signing);
         Signing {
             requests: each().map(|it| it.requests).sum(),
             signatures: each().map(|it| it.signatures).sum(),
         }
     }
 
-    /// Returns the progress so far, and begins a new interval.
-    pub(super) fn next_interval(&self) -> LoadProgress {
-        self.0.progress.lock().next_interval()
+    /// Runs and records one transaction. An error ends the load.
+    async fn one(&self, client: u32, seen: &mut Seen, due: Instant) -> Result<(), Failure> {
+        if self.window.is_over() {
+            self.recorder.borrow_mut().unsent(due, Instant::now());
+            return Ok(());
+        }
+        let outcome = self.send(client, seen).await;
+        let (now, operations) = (Instant::now(), self.workload.operations());
+        self.progress.borrow_mut().record(now - due, if outcome.is_ok() { operations } else { 0 });
+        match outcome {
+            Ok(()) => self.recorder.borrow_mut().record(due, now, operations),
+            Err(Failed { failure, would_recur: true }) => return Err(failure),
+            Err(Failed { failure, .. }) => self.recorder.borrow_mut().failed(due, &failure),
+        }
+        Ok(())
     }
 
-    /// Returns the measurements, or the error that ended the load early.
-    pub(super) fn finish(&self) -> Result<Measured, Failure> {
-        if let Some(history) = &self.0.history
-            && let Err(error) = history.lock().flush()
-        {
-            self.0.failures.lock().history = Some(error);
+    async fn send(&self, client: u32, seen: &mut Seen) -> Result<(), Failed> {
+        let identity = &self.identities[client as usize % self.identities.len()];
+        match (self.requests, self.workload.key_to_read()) {
+            (Requests::Store, Some(key)) => drop(identity.get(&key).await?),
+            (Requests::Store, None) => drop(identity.transact(&self.workload.puts()).await?),
+            (Requests::Calls(call, next), _) => {
+                let number = self.loops.keys.cycled(next.replace(next.get() + 1));
+                let (caller, json) = call.numbered(identity, number);
+                caller.call_json(&call.application, &json).await?;
+            }
+            (Requests::History(history, keys), _) => {
+                let mut entry = self.workload.step(client, *keys, |key| seen.get(key).cloned());
+                let known = entry
+                    .carry_out(identity, || history.borrow().nanoseconds(Instant::now()))
+                    .await;
+                let written = history.borrow_mut().write(&entry).map_err(unwritten);
+                written.map_err(|failure| Failed { failure, would_recur: true })?;
+                match known? {
+                    Some(value) if seen.len() < SEEN_MAX => seen.insert(entry.key, value),
+                    _ => seen.remove(&entry.key),
+                };
+            }
         }
-        let mut failures = self.0.failures.lock();
-        if let Some(error) = failures.history.take() {
-            return Err(Failure::new(ExitCode::Io, format!("cannot write the history: {error}")));
-        }
-        if let Some(refused) = failures.refused.take() {
-            return Err(refused);
-        }
-        let recorder = self.0.recorder.lock().clone();
-        Ok(Measured { recorder, first_failure: failures.first.take() })
+        Ok(())
     }
 }
 
 /// Opens the client's session, and checks that the cluster takes values of this size.
-pub(super) async fn prepare(client: &Client, size: usize) -> Result<(), Failure> {
+async fn prepare(client: &Client, size: usize) -> Result<(), Failure> {
     if check_size(client, size).is_err() {
         // The limit may have been raised.
         client.catch_up().await;
@@ -186,11 +196,8 @@ fn check_size(client: &Client, size: usize) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The failure of one transaction or call.
-struct Failed {
-    failure: Failure,
-    /// Whether the following ones would fail alike, so that the load has to end.
-    would_recur: bool,
+fn unwritten(error: std::io::Error) -> Failure {
+    Failure::new(ExitCode::Io, format!("cannot write the history: {error}"))
 }
 
 impl From<ClientError> for Failed {
@@ -216,75 +223,5 @@ impl From<ApplicationError> for Failed {
             return error.into();
         }
         Self { would_recur: !error.is_busy(), failure: error.into() }
-    }
-}
-
-/// The keys' values as one client last saw them.
-type Seen = HashMap<String, String>;
-
-impl LoadState {
-    fn stopped(&self) -> bool {
-        self.stop.load(Ordering::Relaxed)
-    }
-
-    fn identity(&self, client: u32) -> &Client {
-        &self.identities[client as usize % self.identities.len()]
-    }
-
-    fn unsent(&self, start: Instant) {
-        self.recorder.lock().unsent(start, Instant::now());
-    }
-
-    /// Runs one transaction, which was meant to start at `intended`.
-    async fn one(&self, client: u32, seen: &mut Seen, intended: Instant) {
-        let identity = self.identity(client);
-        let outcome = if let Some(history) = &self.history {
-            self.step(client, seen, history).await.map_err(Failed::from)
-        } else if let Some(key) = self.workload.key_to_read() {
-            identity.get(&key).await.map(drop).map_err(Failed::from)
-        } else if let Some((application, json)) = self.workload.call() {
-            identity.call_json(application, &json).await.map(drop).map_err(Failed::from)
-        } else {
-            identity.transact(&self.workload.puts()).await.map(drop).map_err(Failed::from)
-        };
-        let ended = if outcome.is_ok() { TxnOutcome::Committed } else { TxnOutcome::Failed };
-        let operations = self.workload.operations();
-        let now = Instant::now();
-        self.recorder.lock().record(intended, now, operations, ended);
-        self.progress.lock().record(now.saturating_duration_since(intended), operations, ended);
-        if let Err(Failed { failure, would_recur }) = outcome {
-            let mut failures = self.failures.lock();
-            failures.first.get_or_insert_with(|| failure.message.clone());
-            if would_recur {
-                self.stop.store(true, Ordering::Relaxed);
-                failures.refused.get_or_insert(failure);
-            }
-        }
-    }
-
-    /// Runs one operation of a history and records its outcome.
-    async fn step(
-        &self,
-        client: u32,
-        seen: &mut Seen,
-        history: &Mutex<History>,
-    ) -> Result<(), ClientError> {
-        let mut entry = self.workload.step(client, self.keys, |key| seen.get(key).cloned());
-        let clock = || history.lock().nanoseconds(Instant::now());
-        let error = match entry.carry_out(self.identity(client), clock).await {
-            Ok(known) => {
-                match known {
-                    Some(value) if seen.len() < SEEN_MAX => seen.insert(entry.key.clone(), value),
-                    _ => seen.remove(&entry.key),
-                };
-                None
-            }
-            Err(error) => Some(error),
-        };
-        if let Err(error) = history.lock().write(&entry) {
-            self.stop.store(true, Ordering::Relaxed);
-            self.failures.lock().history = Some(error);
-        }
-        error.map_or(Ok(()), Err)
     }
 }

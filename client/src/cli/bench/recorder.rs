@@ -5,10 +5,14 @@
 //! start" is its place in the schedule, so that waiting behind a stalled cluster is latency too.
 
 use conclave_config::ExitCode;
+use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};
 
 use super::histogram::Latencies;
 use crate::cli::output::Failure;
+
+/// The time after the end of the measurement within which a scheduled transaction may still start.
+const GRACE: Duration = Duration::from_secs(1);
 
 /// The time that is measured: an operation counts if its intended start lies in it.
 #[derive(Debug, Clone, Copy)]
@@ -26,18 +30,14 @@ impl Window {
         Self { start: now + warm_up, end: now + warm_up + duration }
     }
 
+    /// Whether it is too late to start a transaction that was due before the end.
+    pub(super) fn is_over(&self) -> bool {
+        Instant::now() > self.end + GRACE
+    }
+
     fn counts(&self, intended: Instant) -> bool {
         self.start <= intended && intended < self.end
     }
-}
-
-/// The outcome of one transaction.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TxnOutcome {
-    /// Final and proven.
-    Committed,
-    /// Refused, or not answered in time.
-    Failed,
 }
 
 /// Counts and latencies of one measurement.
@@ -48,15 +48,41 @@ pub struct Recorder {
     operations: u64,
     committed: u64,
     errors: u64,
-    unsent: u64,
+    /// Scheduled transactions that never started.
+    pub(super) unsent: u64,
+    /// The reason of the first failure, which may have been in the warm-up.
+    pub(super) first_failure: Option<String>,
     last: Instant,
+}
+
+/// The figures of one measurement, by their names in JSON.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct Summary {
+    /// Operations that got their reply.
+    pub operations: u64,
+    /// Transactions that failed.
+    pub errors: u64,
+    /// From the window's start to its end, or to the last reply if that came later.
+    pub duration_s: f64,
+    /// The operations in each of those seconds.
+    pub ops_per_second: f64,
+    /// The median latency of a transaction.
+    pub p50_ms: f64,
+    /// The 95th percentile.
+    pub p95_ms: f64,
+    /// The 99th.
+    pub p99_ms: f64,
+    /// The 99.9th.
+    pub p999_ms: f64,
+    /// The longest latency.
+    pub max_ms: f64,
 }
 
 impl Recorder {
     /// An empty measurement.
     #[must_use]
     pub fn new(window: Window) -> Self {
-        let latencies = Latencies::default();
+        let (latencies, first_failure, last) = (Latencies::default(), None, window.end);
         Self {
             window,
             latencies,
@@ -64,51 +90,40 @@ impl Recorder {
             committed: 0,
             errors: 0,
             unsent: 0,
-            last: window.start,
+            first_failure,
+            last,
         }
     }
 
-    /// Records the end of a transaction of `operations` operations.
-    pub fn record(&mut self, intended: Instant, now: Instant, operations: u64, ended: TxnOutcome) {
-        if !self.window.counts(intended) {
-            return;
+    /// Records a transaction of `operations` operations that is final.
+    pub fn record(&mut self, intended: Instant, now: Instant, operations: u64) {
+        if self.window.counts(intended) {
+            self.operations += operations;
+            self.committed += 1;
+            self.latencies.record(now.saturating_duration_since(intended));
+            self.last = self.last.max(now);
         }
-        match ended {
-            TxnOutcome::Committed => {
-                self.operations += operations;
-                self.committed += 1;
-                self.latencies.record(now.saturating_duration_since(intended));
-                self.last = self.last.max(now);
-            }
-            TxnOutcome::Failed => self.errors += 1,
-        }
+    }
+
+    /// Records a transaction that was refused, or got no reply in time.
+    pub(super) fn failed(&mut self, intended: Instant, failure: &Failure) {
+        self.first_failure.get_or_insert_with(|| failure.message.clone());
+        self.errors += u64::from(self.window.counts(intended));
     }
 
     /// Records a scheduled transaction that never started, because those before it took too long. The time that it has
     /// waited until `now` counts as its latency: leaving it out would hide the stall.
-    pub fn unsent(&mut self, intended: Instant, now: Instant) {
+    pub(super) fn unsent(&mut self, intended: Instant, now: Instant) {
         if self.window.counts(intended) {
             self.unsent += 1;
             self.latencies.record(now.saturating_duration_since(intended));
         }
     }
 
-    /// Operations that were answered.
-    #[must_use]
-    pub fn operations(&self) -> u64 {
-        self.operations
-    }
-
-    /// Transactions that failed.
-    #[must_use]
-    pub fn errors(&self) -> u64 {
-        self.errors
-    }
-
     /// Fails if there was no reply at all, or if most transactions failed: the figures would describe only the exceptions.
-    pub(super) fn verdict(&self, first_failure: Option<&str>) -> Result<(), Failure> {
+    pub fn verdict(&self) -> Result<(), Failure> {
         let Self { committed, errors, .. } = *self;
-        let message = match first_failure {
+        let message = match &self.first_failure {
             None if committed == 0 => {
                 return Err(Failure::invalid(
                     "no transaction got a reply within the measurement; give it a longer --duration",
@@ -126,35 +141,36 @@ impl Recorder {
         Err(Failure::new(ExitCode::Unreachable, message))
     }
 
-    /// Scheduled transactions that never started.
+    /// The figures so far.
     #[must_use]
-    pub(crate) fn unsent_count(&self) -> u64 {
-        self.unsent
+    pub fn summary(&self) -> Summary {
+        let Self { operations, errors, .. } = *self;
+        let duration_s = (self.last - self.window.start).as_secs_f64();
+        let [p50_ms, p95_ms, p99_ms, p999_ms, max_ms] =
+            [50.0, 95.0, 99.0, 99.9, 100.0].map(|percent| self.latencies.percentile_ms(percent));
+        let (duration_s, ops_per_second) =
+            (rounded(duration_s), rounded(operations as f64 / duration_s));
+        Summary {
+            operations,
+            errors,
+            duration_s,
+            ops_per_second,
+            p50_ms,
+            p95_ms,
+            p99_ms,
+            p999_ms,
+            max_ms,
+        }
     }
+}
 
-    /// From the window's start to its end, or to the last answer when that came later.
-    #[must_use]
-    pub fn elapsed(&self) -> Duration {
-        self.last.max(self.window.end).saturating_duration_since(self.window.start)
-    }
-
-    /// Answered operations per second of [`Self::elapsed`].
-    #[must_use]
-    pub fn operations_per_second(&self) -> f64 {
-        let seconds = self.elapsed().as_secs_f64();
-        if seconds > 0.0 { self.operations as f64 / seconds } else { 0.0 }
-    }
-
-    /// The latencies of transactions.
-    #[must_use]
-    pub fn latencies(&self) -> &Latencies {
-        &self.latencies
-    }
+/// A figure with three decimals, as JSON has it.
+pub(super) fn rounded(value: f64) -> f64 {
+    (value * 1000.0).round() / 1000.0
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::schedule::Schedule;
     use super::*;
 
     const MS: Duration = Duration::from_millis(1);
@@ -163,45 +179,12 @@ mod tests {
     fn only_operations_that_are_due_inside_the_window_count() {
         let now = Instant::now();
         let mut recorder = Recorder::new(Window::new(now, MS * 100, MS * 1000));
-        for (intended, completed) in [(50, 150), (100, 200), (1099, 1500), (1100, 1101)] {
-            recorder.record(now + MS * intended, now + MS * completed, 3, TxnOutcome::Committed);
+        for (intended, completed) in [(50, 150), (100, 200), (1099, 1600), (1100, 1101)] {
+            recorder.record(now + MS * intended, now + MS * completed, 3);
         }
-        assert_eq!((recorder.operations(), recorder.latencies().count()), (6, 2));
-        // The last answer came 400 ms after the end, and the rate includes that time.
-        assert_eq!(recorder.elapsed(), MS * 1400);
-        assert!((recorder.operations_per_second() - 6.0 / 1.4).abs() < 1e-9);
-    }
-
-    #[test]
-    fn failures_are_counted_and_have_no_latency() {
-        let now = Instant::now();
-        let mut recorder = Recorder::new(Window::new(now, Duration::ZERO, MS * 1000));
-        recorder.record(now, now + MS, 1, TxnOutcome::Failed);
-        assert_eq!((recorder.errors(), recorder.latencies().count()), (1, 0));
-        assert_eq!(recorder.elapsed(), MS * 1000);
-    }
-
-    /// A server that answers in 1 ms and stands still from 200 ms to 700 ms, on a fake clock.
-    fn answered_at(started: Duration) -> Duration {
-        if (MS * 200..MS * 700).contains(&started) { MS * 701 } else { started + MS }
-    }
-
-    #[test]
-    fn an_open_loop_charges_a_stall_to_every_operation_it_delayed() {
-        let now = Instant::now();
-        let schedule = Schedule::new(now, 100.0);
-        let mut recorder = Recorder::new(Window::new(now, Duration::ZERO, MS * 1000));
-        // One operation at a time, as a closed loop would send them, but started by the schedule.
-        let mut free = Duration::ZERO;
-        for index in 0..100 {
-            let intended = schedule.start_of(index);
-            free = answered_at(free.max(intended - now));
-            recorder.record(intended, now + free, 1, TxnOutcome::Committed);
-        }
-        // Half of the operations are due during the stall, and wait a quarter of a second on average.
-        assert_eq!(recorder.operations(), 100);
-        assert!(recorder.latencies().percentile_ms(75.0) > 200.0);
-        assert!(recorder.latencies().max_ms() >= 500.0);
+        // The last reply came 500 ms after the end, and the rate includes that time.
+        let Summary { operations, duration_s, ops_per_second, p50_ms, .. } = recorder.summary();
+        assert_eq!((operations, duration_s, ops_per_second, p50_ms.round()), (6, 1.5, 4.0, 100.0));
     }
 
     #[test]
@@ -210,19 +193,20 @@ mod tests {
         let mut recorder = Recorder::new(Window::new(now, Duration::ZERO, MS * 1000));
         recorder.unsent(now + MS * 100, now + MS * 1000);
         recorder.unsent(now + MS * 2000, now + MS * 3000);
-        assert_eq!((recorder.unsent_count(), recorder.operations()), (1, 0));
-        assert!(recorder.latencies().max_ms() >= 899.0);
+        let summary = recorder.summary();
+        assert_eq!((recorder.unsent, summary.operations, summary.max_ms.round()), (1, 0, 900.0));
     }
 
     #[test]
     fn a_measurement_fails_by_its_transactions_however_many_operations_they_have() {
         let now = Instant::now();
-        let mut recorder = Recorder::new(Window::new(now, Duration::ZERO, Duration::from_secs(1)));
-        recorder.record(now, now, 100, TxnOutcome::Committed);
-        recorder.record(now, now, 100, TxnOutcome::Failed);
-        assert!(recorder.verdict(None).is_ok());
-        recorder.record(now, now, 100, TxnOutcome::Failed);
-        let failure = recorder.verdict(Some("no reply")).unwrap_err();
+        let mut recorder = Recorder::new(Window::new(now, Duration::ZERO, MS * 1000));
+        recorder.failed(now, &Failure::invalid("no reply"));
+        assert_eq!((recorder.summary().errors, recorder.summary().max_ms), (1, 0.0));
+        recorder.record(now, now, 100);
+        assert!(recorder.verdict().is_ok());
+        recorder.failed(now, &Failure::invalid("refused"));
+        let failure = recorder.verdict().unwrap_err();
         assert_eq!(failure.message, "2 of 3 transactions failed, the first with: no reply");
     }
 }

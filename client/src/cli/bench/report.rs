@@ -4,125 +4,115 @@ use clap::ValueEnum as _;
 use conclave_client_lib::Client;
 use conclave_client_lib::text::thousands;
 use conclave_config::ExitCode;
-use conclave_protocol::quorum::Faults;
+use conclave_protocol::quorum::{Faults, Quorums};
 use serde_json::{Value, json};
 
 use super::Bench;
 use super::intervals::Interval;
-use super::load::Measured;
+use super::loops::Loops;
 use super::profile::BUILD;
-use super::recorder::Recorder;
+use super::recorder::{Recorder, Summary, rounded};
 use super::usage::{Counters, UsageSample};
 use super::workload::Keys;
 use crate::cli::output::{Failure, Table, print, print_json, warn};
 
 /// A finished measurement.
-pub(super) struct BenchReport {
+pub(super) struct BenchReport<'a> {
+    bench: &'a Bench,
     recorder: Recorder,
-    first_failure: Option<String>,
+    summary: Summary,
     protocol: String,
-    replicas: usize,
-    f: usize,
-    clients: u32,
-    identities: u32,
+    sizes: Quorums,
     mean_bundle: Option<f64>,
-    size: usize,
-    per_transaction: u32,
-    keys: Keys,
-    rate: Option<f64>,
-    receipts: bool,
-    /// The consistency level of a load of reads.
-    reads: Option<String>,
-    /// The application of a load of calls.
-    application: Option<String>,
     used: Option<Counters>,
     client_cpu_ns: Option<u64>,
     intervals: Vec<Interval>,
 }
 
-impl BenchReport {
+impl Bench {
+    /// The consistency level of a load of reads.
+    fn level(&self) -> Option<String> {
+        Some(self.loops.reads?.to_possible_value()?.get_name().to_owned())
+    }
+
+    /// The load in words.
+    pub(super) fn load(&self) -> String {
+        let Loops { clients, size, puts, rate, .. } = self.loops;
+        let load = match rate {
+            None => format!("closed loop of {clients} clients"),
+            Some(rate) => format!(
+                "open loop of {rate} transactions/s, at most {clients} in flight, latency from the schedule"
+            ),
+        };
+        match (self.level(), self.call.first(), &self.history) {
+            (Some(level), ..) => format!("{load}; {level} reads of {size} bytes"),
+            (_, Some(application), _) => format!("{load}; calls of the application {application}"),
+            (.., Some(_)) => {
+                format!("{load}; mixed operations on {} shared keys", self.shared_keys)
+            }
+            (None, None, None) => format!("{load}; {puts} puts of {size} bytes per transaction"),
+        }
+    }
+}
+
+impl<'a> BenchReport<'a> {
     pub(super) fn new(
-        bench: &Bench,
+        bench: &'a Bench,
         client: &Client,
-        measured: Measured,
-        before: &UsageSample,
-        after: &UsageSample,
+        recorder: Recorder,
+        ([before, after], mean_bundle): ([UsageSample; 2], Option<f64>),
         intervals: Vec<Interval>,
     ) -> Self {
-        let (genesis, sizes) = (client.genesis(), client.epochs().members().sizes());
         let own = after.client_cpu_ns.zip(before.client_cpu_ns);
         Self {
-            recorder: measured.recorder,
-            first_failure: measured.first_failure,
-            protocol: genesis.protocol.clone(),
-            replicas: sizes.n(),
-            f: sizes.f(),
-            clients: bench.clients,
-            identities: bench.identities,
-            mean_bundle: before.mean_bundle(after),
-            size: bench.size,
-            per_transaction: bench.ops_per_transaction,
-            keys: bench.written,
-            intervals,
-            rate: bench.rate,
-            receipts: bench.receipts,
-            reads: bench
-                .reads
-                .as_ref()
-                .and_then(|level| Some(level.to_possible_value()?.get_name().to_owned())),
-            application: bench.call.first().cloned(),
-            used: before.used(after),
+            bench,
+            summary: recorder.summary(),
+            recorder,
+            protocol: client.genesis().protocol.clone(),
+            sizes: client.epochs().members().sizes(),
+            mean_bundle,
+            used: before.used(&after),
             client_cpu_ns: own.and_then(|(after, before)| after.checked_sub(before)),
+            intervals,
         }
     }
 
     fn per_operation(&self, sum: Option<u64>) -> Option<f64> {
-        let operations = self.recorder.operations();
+        let operations = self.summary.operations;
         sum.filter(|_| operations > 0).map(|sum| sum as f64 / operations as f64)
     }
 
     /// The conditions that a reader must know to compare the figures with others.
     fn conditions(&self) -> Vec<String> {
-        let sessions = match self.identities {
-            1 => "one session".to_owned(),
-            many => format!("{many} identities"),
-        };
-        let load = match self.rate {
-            None => format!("closed loop of {} clients, {sessions}", self.clients),
-            Some(rate) => format!(
-                "open loop of {rate} transactions/s, at most {} in flight, {sessions}, latency from the schedule",
-                self.clients
-            ),
-        };
-        let operations = match (&self.reads, &self.application) {
-            (Some(level), _) => format!("{level} reads of {} bytes", self.size),
-            (None, Some(application)) => format!("calls of the application {application}"),
-            (None, None) => {
-                format!("{} puts of {} bytes per transaction", self.per_transaction, self.size)
-            }
+        let Loops { identities, keys, reads, receipts, .. } = self.bench.loops;
+        let sessions = if identities == 1 {
+            "one session".to_owned()
+        } else {
+            format!("{identities} identities")
         };
         let durability = "durability: a reply means that a quorum has synced it to disk (fsync before each vote or acknowledgement)";
+        let (protocol, replicas, f) = (&self.protocol, self.sizes.n(), self.sizes.f());
         let mut lines = vec![format!(
-            "{} on {} replicas, f = {}; {load}; {operations}",
-            self.protocol, self.replicas, self.f
+            "{protocol} on {replicas} replicas, f = {f}; {sessions}; {}",
+            self.bench.load()
         )];
-        if self.keys != Keys::default() {
-            let order = self.keys.order.name();
-            lines.push(match self.keys.overwrite {
+        if keys != Keys::default() {
+            let order = keys.order.name();
+            lines.push(match keys.overwrite {
                 Some(keys) => {
                     format!("keys: the same {} again and again, in {order} order", thousands(keys))
                 }
                 None => format!("keys: a new one for each put, in {order} order"),
             });
         }
-        lines.extend(self.reads.is_none().then(|| durability.to_owned()));
+        lines.extend(reads.is_none().then(|| durability.to_owned()));
         lines.push(
             match Faults::tolerated_by(&self.protocol) {
                 Faults::Byzantine => format!(
                     "authentication: ed25519 signature on every request or bundle of requests, mutual TLS 1.3, and {} matching{} replies for each \
                      result",
-                    self.f + 1,
-                    if self.receipts { ", signed" } else { "" }
+                    f + 1,
+                    if receipts { ", signed" } else { "" }
                 ),
                 Faults::Crash => "authentication: mutual TLS 1.3; nothing is signed, and one replica's reply is trusted"
                     .to_owned(),
@@ -139,33 +129,21 @@ impl BenchReport {
     }
 
     fn json(&self) -> Value {
-        let recorder = &self.recorder;
-        let latencies = recorder.latencies();
-        let rounded = |value: f64| (value * 1000.0).round() / 1000.0;
-        let used = self.used;
-        json!({
+        let (loops, used) = (&self.bench.loops, self.used);
+        let mut all = json!({
             "protocol": self.protocol,
-            "replicas": self.replicas,
-            "clients": self.clients,
-            "identities": self.identities,
+            "replicas": self.sizes.n(),
+            "clients": loops.clients,
+            "identities": loops.identities,
             "mean_bundle": self.mean_bundle.map(rounded),
-            "size_bytes": self.size,
-            "ops_per_transaction": self.per_transaction,
-            "keys_order": self.keys.order.name(),
-            "overwrite": self.keys.overwrite,
-            "rate": self.rate,
-            "reads": self.reads,
-            "application": self.application,
-            "duration_s": rounded(recorder.elapsed().as_secs_f64()),
-            "operations": recorder.operations(),
-            "ops_per_second": rounded(recorder.operations_per_second()),
-            "p50_ms": latencies.percentile_ms(50.0),
-            "p95_ms": latencies.percentile_ms(95.0),
-            "p99_ms": latencies.percentile_ms(99.0),
-            "p999_ms": latencies.percentile_ms(99.9),
-            "max_ms": latencies.max_ms(),
-            "errors": recorder.errors(),
-            "unsent": recorder.unsent_count(),
+            "size_bytes": loops.size,
+            "ops_per_transaction": loops.puts,
+            "keys_order": loops.keys.order.name(),
+            "overwrite": loops.keys.overwrite,
+            "rate": loops.rate,
+            "reads": self.bench.level(),
+            "application": self.bench.call.first(),
+            "unsent": self.recorder.unsent,
             "cpu_us_per_op": self.per_operation(used.map(|used| used.cpu_us)).map(rounded),
             "fsyncs_per_op": self.per_operation(used.map(|used| used.fsyncs)).map(rounded),
             "bytes_per_op": self.per_operation(used.map(|used| used.bytes_sent)).map(rounded),
@@ -174,7 +152,11 @@ impl BenchReport {
             "intervals": self.intervals,
             "build": BUILD,
             "conditions": self.conditions(),
-        })
+        });
+        for (name, figure) in json!(self.summary).as_object().into_iter().flatten() {
+            all[name] = figure.clone();
+        }
+        all
     }
 
     pub(super) fn print_json(&self) -> Result<(), Failure> {
@@ -184,8 +166,7 @@ impl BenchReport {
 
     /// Name and value of every figure, for people.
     fn figures(&self) -> Vec<(&'static str, String)> {
-        let recorder = &self.recorder;
-        let latencies = recorder.latencies();
+        let summary = &self.summary;
         let ms = |value: f64| format!("{value:.2} ms");
         let used = self.used;
         let or_dash = |value: Option<f64>, unit: &str| {
@@ -194,14 +175,14 @@ impl BenchReport {
             })
         };
         let mut figures = vec![
-            ("operations", thousands(recorder.operations())),
-            ("seconds", format!("{:.2}", recorder.elapsed().as_secs_f64())),
-            ("operations/s", format!("{:.0}", recorder.operations_per_second())),
-            ("p50", ms(latencies.percentile_ms(50.0))),
-            ("p95", ms(latencies.percentile_ms(95.0))),
-            ("p99", ms(latencies.percentile_ms(99.0))),
-            ("max", ms(latencies.max_ms())),
-            ("errors", thousands(recorder.errors())),
+            ("operations", thousands(summary.operations)),
+            ("seconds", format!("{:.2}", summary.duration_s)),
+            ("operations/s", format!("{:.0}", summary.ops_per_second)),
+            ("p50", ms(summary.p50_ms)),
+            ("p95", ms(summary.p95_ms)),
+            ("p99", ms(summary.p99_ms)),
+            ("max", ms(summary.max_ms)),
+            ("errors", thousands(summary.errors)),
             (
                 "replicas' CPU per operation",
                 or_dash(self.per_operation(used.map(|u| u.cpu_us)), "µs"),
@@ -221,8 +202,8 @@ impl BenchReport {
         if let Some(mean) = self.mean_bundle {
             figures.push(("mean bundle", format!("{mean:.1} requests per signature")));
         }
-        if recorder.unsent_count() > 0 {
-            figures.push(("scheduled but never started", thousands(recorder.unsent_count())));
+        if self.recorder.unsent > 0 {
+            figures.push(("scheduled but never started", thousands(self.recorder.unsent)));
         }
         figures
     }
@@ -251,14 +232,14 @@ impl BenchReport {
     }
 
     fn warn(&self) {
-        if let Some(failure) = &self.first_failure {
-            let errors = self.recorder.errors().max(1);
+        if let Some(failure) = &self.recorder.first_failure {
+            let errors = self.summary.errors.max(1);
             warn(&format!("{errors} transactions failed, the first with: {failure}"));
         }
     }
 
     /// Fails if the figures do not describe the load.
     pub(super) fn ended(&self) -> Result<ExitCode, Failure> {
-        self.recorder.verdict(self.first_failure.as_deref()).map(|()| ExitCode::Ok)
+        self.recorder.verdict().map(|()| ExitCode::Ok)
     }
 }

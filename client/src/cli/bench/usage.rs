@@ -1,13 +1,10 @@
 //! The resources that the replicas and this client have used, from the replicas' status and from the system.
 
 use conclave_client_lib::Client;
-use conclave_client_lib::internal::Signing;
 use conclave_protocol::engine_status::EngineStatus;
 use conclave_protocol::types::ReplicaId;
 use std::collections::BTreeMap;
 use std::time::Duration;
-
-use super::load::Load;
 
 /// The longest wait for the replicas' status. They answer within milliseconds, and under load
 /// within the time of a batch.
@@ -22,7 +19,6 @@ pub(super) struct UsageSample {
     pub(super) view: Option<u64>,
     /// The resident memory of the replica that has most.
     pub(super) rss_bytes_max: Option<u64>,
-    signing: Signing,
 }
 
 /// Counters of one replica, or sums over all of them.
@@ -50,18 +46,7 @@ impl UsageSample {
             };
             Some((row.member.id, counters))
         });
-        let (replicas, signing) = (replicas.collect(), Signing::default());
-        Self { replicas, client_cpu_ns: own_cpu_ns(), view, rss_bytes_max, signing }
-    }
-
-    /// As [`Self::read`], with the signatures of this load.
-    pub(super) async fn under(load: &Load, client: &Client) -> Self {
-        Self { signing: load.signing(), ..Self::read(client).await }
-    }
-
-    /// The requests for each signature between `self` and `after`; `None` if nothing was signed.
-    pub(super) fn mean_bundle(&self, after: &Self) -> Option<f64> {
-        mean_bundle(self.signing, after.signing)
+        Self { replicas: replicas.collect(), client_cpu_ns: own_cpu_ns(), view, rss_bytes_max }
     }
 
     /// The sum of what the replicas used between `self` and `after`; `None` if one is missing or
@@ -80,13 +65,6 @@ impl UsageSample {
         }
         Some(sum)
     }
-}
-
-/// The requests for each signature between two moments; `None` if nothing was signed.
-pub(super) fn mean_bundle(before: Signing, after: Signing) -> Option<f64> {
-    let requests = after.requests.checked_sub(before.requests)?;
-    let signatures = after.signatures.checked_sub(before.signatures)?;
-    (signatures > 0).then(|| requests as f64 / signatures as f64)
 }
 
 /// A number that grows with each change of view. Rounds begin again with each block, so the failed ones count instead.

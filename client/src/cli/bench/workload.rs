@@ -1,6 +1,7 @@
 //! The transactions of a load.
 
 use clap::{Args, ValueEnum};
+use conclave_client_lib::Client;
 use conclave_client_lib::internal::random_value;
 use conclave_protocol::kv::{Operation, Transaction};
 use rand::{Rng as _, RngExt as _};
@@ -8,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::history::HistoryEntry;
+use crate::cli::common::secret_fields::{SecretFields, remedy};
 
 /// The number of keys that a load of reads writes first.
 const READ_KEYS: u64 = 256;
@@ -27,12 +29,9 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// The options that select these keys, each after a space; defaults are left out.
-    pub(super) fn options(self) -> String {
-        let order = Some(self.order).filter(|order| *order != KeysOrder::default());
-        let order = order.map(|order| format!(" --keys-order {}", order.name()));
-        let overwrite = self.overwrite.map(|keys| format!(" --overwrite {keys}"));
-        order.into_iter().chain(overwrite).collect()
+    /// The number of the key that this put writes.
+    pub(super) fn cycled(self, number: u64) -> u64 {
+        self.overwrite.map_or(number, |keys| number % keys)
     }
 }
 
@@ -70,8 +69,6 @@ pub struct Workload {
     next: AtomicU64,
     /// Whether the load reads keys that were written before, and writes none.
     reads: bool,
-    /// The application that the load calls instead, and the JSON of the calls.
-    call: Option<(String, String)>,
 }
 
 impl Workload {
@@ -79,28 +76,12 @@ impl Workload {
         let run = rand::rng().next_u64();
         let (prefix, next) = (prefix.to_vec(), AtomicU64::new(0));
         let keys = Keys::default();
-        Self { prefix, run, size, per_transaction, keys, next, reads: false, call: None }
+        Self { prefix, run, size, per_transaction, keys, next, reads: false }
     }
 
     /// The same load on these keys.
     pub(super) fn with_keys(self, keys: Keys) -> Self {
         Self { keys, ..self }
-    }
-
-    /// A load of calls, if `--call` has its two arguments.
-    pub(super) fn with_call(self, arguments: &[String]) -> Self {
-        let [application, json] = arguments else { return self };
-        Self { call: Some((application.clone(), json.clone())), ..self }
-    }
-
-    /// The application to call next and the JSON, if this load calls one.
-    pub(super) fn call(&self) -> Option<(&str, String)> {
-        let (application, json) = self.call.as_ref()?;
-        let number = self.next.fetch_add(1, Ordering::Relaxed);
-        Some((
-            application,
-            numbered(json, self.keys.overwrite.map_or(number, |keys| number % keys)),
-        ))
     }
 
     /// A load of reads. This lets `write` store the keys, and each transaction then reads one of them.
@@ -137,7 +118,7 @@ impl Workload {
     }
 
     fn key(&self, number: u64) -> Vec<u8> {
-        let number = self.keys.overwrite.map_or(number, |keys| number % keys);
+        let number = self.keys.cycled(number);
         // Keys have the same length in both orders, so that only the order differs between two runs.
         let name = match self.keys.order {
             KeysOrder::Ascending => format!("bench/{:016x}/{number:010}", self.run),
@@ -177,7 +158,23 @@ impl Workload {
     }
 }
 
-/// The JSON of the call with this number.
+/// A call that a load repeats.
+pub(super) struct Call {
+    pub(super) application: String,
+    pub(super) json: String,
+    pub(super) secrets: SecretFields,
+}
+
+impl Call {
+    /// The client that wraps the secret fields of the call with this number, and its JSON.
+    pub(super) fn numbered(&self, client: &Client, number: u64) -> (Client, String) {
+        let about = self.secrets.about.as_ref().map(|it| numbered(it, number));
+        let secrets = SecretFields { about, ..self.secrets.clone() };
+        (secrets.apply(client.clone()).with_remedy(remedy), numbered(&self.json, number))
+    }
+}
+
+/// A text of the call with this number.
 pub(super) fn numbered(json: &str, number: u64) -> String {
     json.replace("{n}", &number.to_string())
 }

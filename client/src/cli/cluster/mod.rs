@@ -11,12 +11,13 @@ use conclave_client_lib::Client;
 use conclave_config::ExitCode;
 use conclave_config::home::client_config::ClientHome;
 use conclave_protocol::frames::client_wire::NodeStatus;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::{EngineKind, Protocol};
 use conclave_protocol::version::ClusterVersion;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use crate::cli::common::run_blocking;
 use crate::cli::output::{Failure, printable_start};
 use network::Network;
 use node::{Node, run_node};
@@ -26,6 +27,9 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The interval at which the replicas are asked for their status while something is awaited.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// The pause after each transfer of the lead.
+const TRANSFER_PAUSE: Duration = Duration::from_millis(250);
 
 /// The first wait for the replicas' status. A live replica answers within milliseconds, unless the machine is overloaded.
 const STATUS_TIME: Duration = Duration::from_millis(400);
@@ -48,6 +52,8 @@ pub struct Shape<'a> {
     pub replicas: usize,
     /// The first is an admin, the others are writers.
     pub clients: usize,
+    /// Further writers, which have homes but are not connected.
+    pub spare_clients: usize,
     /// The organizations, to which replicas and clients are assigned in turn; if empty, each replica has one of its
     /// own.
     pub organizations: &'a [&'a str],
@@ -67,7 +73,8 @@ impl Shape<'_> {
         out: &Path,
         more: &[&str],
     ) -> Result<Vec<PathBuf>, Failure> {
-        let (replicas, clients) = (self.replicas.to_string(), self.clients.to_string());
+        let (replicas, clients) =
+            (self.replicas.to_string(), (self.clients + self.spare_clients).to_string());
         let hosts = hosts.iter().map(Ipv4Addr::to_string).collect::<Vec<_>>().join(",");
         let (organizations, to) = (self.organizations.join(","), out.to_string_lossy());
         let mut arguments = vec!["testnet", "--protocol", self.protocol.name()];
@@ -156,9 +163,14 @@ impl Cluster {
         &mut self.nodes[id]
     }
 
+    /// The home of client `id`.
+    pub fn client_home(&self, id: usize) -> PathBuf {
+        self.genesis.with_file_name(format!("client{id}"))
+    }
+
     /// Another client with the home of client `id`. It does not know yet which replica leads.
     pub fn new_client(&self, id: usize) -> Result<Client, Failure> {
-        let home = ClientHome::load(self.genesis.with_file_name(format!("client{id}")))?;
+        let home = ClientHome::load(self.client_home(id))?;
         let client = if self.receipts {
             Client::connect(home)?
         } else {
@@ -209,7 +221,7 @@ impl Cluster {
         }
     }
 
-    fn require_running(&mut self, awaited: &str) -> Result<(), Failure> {
+    pub(in crate::cli) fn require_running(&mut self, awaited: &str) -> Result<(), Failure> {
         match self.nodes.iter_mut().find_map(|node| node.is_dead().then_some(&*node)) {
             Some(dead) => Err(dead.failed(&format!("ended by itself while waiting for {awaited}"))),
             None => Ok(()),
@@ -273,6 +285,42 @@ impl Cluster {
             agreed.map(|id| usize::from(*id))
         })
         .await
+    }
+
+    /// Lets this replica lead, as the leaders' operators would. Where replicas propose in turn, its turn comes anyway.
+    pub async fn give_lead(&mut self, id: usize) -> Result<(), Failure> {
+        let (began, count, mut refusal) = (Instant::now(), self.nodes.len(), Vec::new());
+        let rotates = EngineKind::of(self.clients[0].genesis()).rotates();
+        while began.elapsed() < self.patience() {
+            let leader = self.primary().await?;
+            if leader == id || rotates {
+                return Ok(());
+            }
+            let mut turns = (1..count).map(|step| (leader + step) % count);
+            let next = turns.find(|it| self.nodes[*it].is_member()).unwrap_or(id);
+            // The leader refuses until it has heard that a restarted replica has caught up. It also refuses to skip members twice
+            // in ten minutes, which its successor may still do.
+            for to in [id, next].map(|it| it.to_string()) {
+                let (binary, home) = (self.binary.clone(), self.nodes[leader].home.clone());
+                let transfer = move || {
+                    run_node(
+                        &binary,
+                        &["transfer-leadership", "--home", &home.to_string_lossy(), "--to", &to],
+                    )
+                };
+                let output = run_blocking(transfer).await?;
+                if output.status.success() {
+                    break;
+                }
+                refusal = output.stderr;
+            }
+            tokio::time::sleep(TRANSFER_PAUSE).await;
+        }
+        let refusal = String::from_utf8_lossy(&refusal);
+        Err(Failure::new(
+            ExitCode::Error,
+            format!("replica {id} does not come to lead: {}", refusal.trim()),
+        ))
     }
 
     /// Closes the clients and stops every replica in order.

@@ -11,6 +11,9 @@ use crate::cli::output::Failure;
 /// The longest wait for a replica to stop. It flushes its ledger, which is slow only on an overloaded machine.
 const STOP_TIME: Duration = Duration::from_secs(120);
 
+/// The program of a replica that lies; it is installed with `conclave-node`.
+pub const TRAITOR: &str = "conclave-traitor";
+
 /// Refuses a command that runs `conclave-node` on a system without that program.
 pub(in crate::cli) fn require_replicas() -> Result<(), Failure> {
     if conclave_system::process::HAS_REPLICAS {
@@ -68,10 +71,11 @@ pub fn run_node(binary: &Path, arguments: &[&str]) -> Result<Output, Failure> {
 #[derive(Debug)]
 pub struct Node {
     binary: PathBuf,
+    /// The directory of its `node.toml`.
     pub home: PathBuf,
     pub(in crate::cli) log: PathBuf,
     /// Arguments that follow those that every replica gets.
-    pub arguments: Vec<&'static str>,
+    pub arguments: Vec<String>,
     process: Option<Process>,
     is_retired: bool,
 }
@@ -94,7 +98,8 @@ impl Node {
         self.home.join("data")
     }
 
-    pub(in crate::cli) fn process_id(&self) -> Option<u32> {
+    /// The id of its process, while it has one.
+    pub fn process_id(&self) -> Option<u32> {
         self.process.as_ref().map(Process::id)
     }
 
@@ -103,6 +108,7 @@ impl Node {
         std::mem::replace(&mut self.binary, program.to_path_buf())
     }
 
+    /// Starts its process.
     pub fn start(&mut self) -> Result<(), Failure> {
         let mut program = isolated(&self.binary);
         as_replica(&mut program, &self.home, &self.log)?;

@@ -13,6 +13,7 @@
 //! `table_trial` have further precautions. `state_file` reads the keys of a recovery, and each of the others has a command or two.
 
 mod addresses;
+pub(super) mod all_owners;
 pub(super) mod anchor;
 pub(super) mod any_proposal;
 pub(super) mod ask;

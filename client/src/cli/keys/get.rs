@@ -129,7 +129,7 @@ enum SortBy {
 
 /// The levels of `--consistency`. The aliases of one letter are those of etcdctl.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Level {
+pub enum Level {
     /// Sees every write that was acknowledged before, whichever replicas fail
     #[value(alias = "l")]
     Linearizable,

@@ -4,7 +4,7 @@ use super::member::{Member, Role, addresses};
 use super::organization::{DEADLINE, Organization};
 use super::timeline::Timeline;
 use crate::hosts::Network;
-use crate::proxy::{Link, Proxies, behind};
+use crate::proxy::{CLIENTS, Link, Proxies, behind};
 use crate::shell::Shell;
 use crate::siege::SiegePlan;
 use conclave_protocol::quorum::Faults;
@@ -115,7 +115,7 @@ impl World {
             Shell::new(directory, &format!("ORG={name} HOST={host}"))
         });
         if role == Role::SlowLink {
-            self.proxies.limit_bandwidth(index, SLOW_BYTES_PER_SECOND);
+            self.proxies.limit_bandwidth(vec![index], SLOW_BYTES_PER_SECOND);
         }
         let organization = Organization::new(name, workstation, Arc::clone(&self.timeline));
         Member::new(organization, server, host, id, role)
@@ -211,7 +211,9 @@ fn connect(network: &Network) -> Proxies {
     let proxies = proxies.expect("our own addresses");
     proxies.set_all(LINK);
     for (index, [_, clients, _]) in servers.into_iter().enumerate() {
-        proxies.relay_clients(index, (clients, behind(clients)), LINK).expect("our own address");
+        proxies
+            .relay_clients([CLIENTS, index], (clients, behind(clients)), LINK)
+            .expect("our own address");
     }
     proxies
 }

@@ -1,200 +1,194 @@
-//! The figures of all sides next to each other, each with its ratio to the first side and the spread of that.
+//! The report on the load of the command line.
 
-use serde::Serialize;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
-use super::plan::SIZES;
-use super::result::{Comparison, Decision, LoadStep, SideRound};
-use crate::cli::bench::runner::counters::PerOperation;
-use crate::cli::bench::runner::statistics::{Spread, median_of, number};
-use crate::cli::output::Table;
+use super::Setting;
+use super::decision::{Decision, SIZES};
+use super::page::{Plot, Report};
+use super::rows::{Row, listed, machine_limit};
+use super::sides::survival;
+use super::turns::{Measured, Outage, Turn};
+use crate::cli::bench::loops::Loops;
+use crate::cli::bench::recorder::Summary;
+use crate::cli::bench::runner::chart::{Chart, Line, Mark, bars};
+use crate::cli::bench::runner::testnet::Measurement;
+use crate::cli::output::Failure;
 
-/// A figure of all sides.
-#[derive(Clone, Debug, PartialEq, Serialize)]
-pub(super) struct Row {
-    pub(super) figure: String,
-    /// Medians of the rounds.
-    pub(super) medians: Vec<Option<f64>>,
-    /// The second side's figure divided by the first one's.
-    pub(super) ratio: Option<Spread>,
-    /// The figure of each side but the first, divided by the first one's.
-    pub(super) ratios: Vec<Option<Spread>>,
-}
-
-impl Row {
-    /// Makes a row from the values of a figure: a list for each side, with a value for each round.
-    fn new(figure: impl Into<String>, values: &[Vec<Option<f64>>]) -> Self {
-        let to_first = |other: &Vec<Option<f64>>| {
-            Spread::of_ratios(other.iter().copied().zip(values[0].iter().copied()))
-        };
-        let ratios: Vec<_> = values[1..].iter().map(to_first).collect();
-        let medians = values.iter().map(|values| median_of(values.iter().flatten().copied()));
-        Self { figure: figure.into(), medians: medians.collect(), ratio: ratios[0], ratios }
-    }
-
-    /// Makes a row with one value for each side, whose ratios would say nothing.
-    fn plain(figure: impl Into<String>, medians: Vec<Option<f64>>) -> Self {
-        let ratios = vec![None; medians.len() - 1];
-        Self { figure: figure.into(), medians, ratio: None, ratios }
-    }
-}
-
-/// All figures, the most important first.
-pub(super) fn rows(comparison: &Comparison) -> Vec<Row> {
-    let clients = comparison.load.clients;
-    let of_turns = |figure: &str, value: &dyn Fn(&SideRound) -> Option<f64>| {
-        let values = |side| comparison.turns_of(side).map(value).collect();
-        Row::new(figure, &(0..comparison.sides.len()).map(values).collect::<Vec<_>>())
+/// Returns the report and the figures of all runs, and writes the first plot as a file.
+pub(super) fn report(
+    setting: &Setting<'_>,
+    measured: Measured,
+) -> Result<(Report, Value), Failure> {
+    let Measured { ref turns, decisions, missing } = measured;
+    let (bench, labels) = (setting.bench, setting.labels());
+    let (unit, clients) = (bench.unit(), bench.loops.clients);
+    let keys = turns[0][0].separate.as_ref().map_or(0, |it| it.identities);
+    let shared = |figure: &str, value: fn(&Summary) -> f64| {
+        Row::new(figure, turns, |it| Some(value(&step(it, clients)?.load)))
     };
-    let of_step = |figure: &str, value: fn(&LoadStep) -> f64| {
-        of_turns(figure, &|turn| turn.step(clients).map(value))
+    let separate = |figure: &str, value: fn(&Summary) -> f64| {
+        Row::new(format!("{figure} with {keys} separate keys"), turns, |it| {
+            Some(value(&it.separate.as_ref()?.measured.load))
+        })
     };
-    let per_operation = |figure: &str, value: fn(&PerOperation) -> Option<f64>| {
-        of_turns(figure, &|turn| value(turn.step(clients)?.per_operation.as_ref()?))
-    };
-    let needed = comparison.sides.iter().map(|side| Some(side.replicas as f64)).collect();
-    let mut rows = vec![
-        of_step("writes per second", |step| step.ops_per_second),
-        of_step("p50 ms", |step| step.p50_ms),
-        of_step("p95 ms", |step| step.p95_ms),
-        of_step("p99 ms", |step| step.p99_ms),
-        of_turns("p50 ms of a single client", &|turn| turn.step(1).map(|step| step.p50_ms)),
-        per_operation("replicas' CPU µs per write", |used| Some(used.cpu_us)),
-        per_operation("client's CPU µs per write", |used| used.client_cpu_us),
-        per_operation("messages per write", |used| Some(used.messages)),
-        per_operation("bytes sent per write", |used| Some(used.bytes)),
-        per_operation("fsyncs per write", |used| Some(used.fsyncs)),
-        per_operation("signatures made per write", |used| Some(used.signatures_made)),
-        per_operation("signatures checked per write", |used| Some(used.signatures_checked)),
-        of_turns("pause ms when the leader dies", &|turn| Some(turn.outage.pause_ms)),
-        of_turns("writes per second with one replica dead", &|turn| {
-            turn.degraded.as_ref().map(|step| step.ops_per_second)
-        }),
-        Row::plain("replicas needed", needed),
+    let rate = &format!("{unit}s per second");
+    let mut summary = vec![
+        shared(rate, |it| it.ops_per_second),
+        shared("p50 ms", |it| it.p50_ms),
+        separate(rate, |it| it.ops_per_second),
+        separate("p50 ms", |it| it.p50_ms),
     ];
-    rows.extend(shares(comparison));
-    rows.extend(decisions(comparison));
-    rows
+    let busy = Row::new("% of the processors busy", turns, |it| step(it, clients)?.busy_percent);
+    let mut answer = Vec::from_iter(speeds(
+        &format!("With {clients} clients and one signing key"),
+        &labels,
+        rate,
+        &summary[..2],
+    ));
+    answer.extend(speeds(
+        &format!("With {keys} separate keys, as a consortium's clients have"),
+        &labels,
+        rate,
+        &summary[2..],
+    ));
+    answer.extend([survival(&setting.sides), machine_limit(&labels, &busy)]);
+    let crash_only = BTreeSet::from_iter(
+        setting
+            .sides
+            .iter()
+            .filter(|it| !it.tolerates_lies)
+            .map(|it| it.protocol.title().to_owned()),
+    );
+    if crash_only.len() > 1 {
+        answer.push(format!("{} differ only in how they change their leader, so other differences between them are noise.", listed(crash_only)));
+    }
+    summary.extend([
+        shared("p95 ms", |it| it.p95_ms),
+        shared("p99 ms", |it| it.p99_ms),
+        Row::new("p50 ms of a single client", turns, |it| Some(step(it, 1)?.load.p50_ms)),
+        Row::new("pause ms when the leader dies", turns, |it| Some(it.outage.pause_ms)),
+        Row::new(format!("{rate} with one replica dead"), turns, |it| {
+            Some(it.degraded.as_ref()?.measured.load.ops_per_second)
+        }),
+        shared("failed transactions", |it| it.errors as f64),
+        Row::plain(
+            "replicas needed",
+            setting.sides.iter().map(|it| Some(it.replicas as f64)).collect(),
+        ),
+        busy,
+    ]);
+    summary.extend(Row::costs(unit, turns, |it| step(it, clients)?.per_operation.as_ref()));
+    let mut decided = |figure: &str, value: fn(&Decision) -> Option<f64>| {
+        for replicas in SIZES {
+            let of = |side| {
+                decisions
+                    .iter()
+                    .find(|it| (it.side, it.replicas) == (side, replicas))
+                    .and_then(value)
+            };
+            summary.push(Row::plain(
+                format!("{figure} per decision, {replicas} replicas"),
+                (0..labels.len()).map(of).collect(),
+            ));
+        }
+    };
+    decided("message delays", |it| Some(it.message_delays));
+    decided("messages", |it| it.messages);
+
+    let steps = |turns: &[Turn]| {
+        turns.iter().flat_map(|it| &it.steps).map(|it| (it.clients, it.measured.load)).collect()
+    };
+    let sides = labels.iter().cloned().zip(turns.iter().map(|it| steps(it)));
+    // An open loop has no curve, since its rate is given.
+    let curve = Chart::curve(unit, sides.filter(|_| bench.loops.rate.is_none()).collect());
+    curve.file().map_or(Ok(()), |svg| setting.write("latency.svg", &svg))?;
+    let caption = "Each dot is a number of clients that share one key. Lower and further to the right is better.";
+    let plots = vec![
+        Plot::of(&curve, caption),
+        outage(&labels, turns),
+        purposes(&labels, turns, unit, clients),
+    ];
+    let (duration, warm_up) =
+        (bench.loops.duration.as_secs_f64(), bench.loops.warm_up.as_secs_f64());
+    let conditions = vec![format!(
+        "The load was measured for {duration} s after {warm_up} s of warm-up: {}.",
+        bench.load()
+    )];
+    let title = format!("{} under the same load", listed(labels));
+    Ok((
+        Report { title, answer, plots, summary, conditions, missing },
+        runs(setting, turns, &decisions),
+    ))
 }
 
-/// Each organization's share of the proposals, from the largest to the smallest. Which one leads may differ by round.
-fn shares(comparison: &Comparison) -> impl Iterator<Item = Row> {
-    let share = |turn: &SideRound, rank: usize| {
-        let mut proposals = turn.step(comparison.load.clients)?.proposals.clone();
-        proposals.sort_by(f64::total_cmp);
-        let (own, all) = (proposals.iter().nth_back(rank)?, proposals.iter().sum::<f64>());
-        (all > 0.0).then(|| 100.0 * own / all)
+fn runs(setting: &Setting<'_>, turns: &[Vec<Turn>], decisions: &[Decision]) -> Value {
+    let bench = setting.bench;
+    let Loops { clients, size, puts, warm_up, duration, .. } = bench.loops;
+    let load = json!({
+        "clients": clients, "size_bytes": size, "ops_per_transaction": puts, "warm_up_s": warm_up.as_secs_f64(), "duration_s": duration.as_secs_f64()
+    });
+    let by_round =
+        (0..setting.rounds as usize).flat_map(|round| turns.iter().map(move |side| &side[round]));
+    json!({"faults": bench.compare.faults, "load": load, "turns": Vec::from_iter(by_round), "decisions": decisions})
+}
+
+fn step(turn: &Turn, clients: u32) -> Option<&Measurement> {
+    Some(&turn.steps.iter().find(|step| step.clients == clients)?.measured)
+}
+
+/// A sentence from the rows of throughput and latency, if those have figures.
+fn speeds(load: &str, labels: &[String], rate: &str, rows: &[Row]) -> Option<String> {
+    let of_sides = |row: &Row| {
+        listed(
+            labels
+                .iter()
+                .enumerate()
+                .map(|(side, label)| format!("{} with {label}", row.cell(side))),
+        )
     };
-    let most = comparison.sides.iter().map(|side| side.replicas).max().unwrap_or(0);
-    (0..most).map(move |rank| {
-        let of = |side| median_of(comparison.turns_of(side).filter_map(|turn| share(turn, rank)));
-        let figure = format!("% of the proposals, organization {}", rank + 1);
-        Row::plain(figure, (0..comparison.sides.len()).map(of).collect())
+    rows[0].has_figures().then(|| {
+        format!(
+            "{load}, the {rate} are {}. The median latency in ms is {}.",
+            of_sides(&rows[0]),
+            of_sides(&rows[1])
+        )
     })
 }
 
-/// The cost of one decision at each size that was measured.
-fn decisions(comparison: &Comparison) -> Vec<Row> {
-    let row = |figure: &str, replicas: usize, value: fn(&Decision) -> Option<f64>| {
-        let of = |side| {
-            let mut decisions = comparison.decisions.iter();
-            decisions.find(|it| (it.side, it.replicas) == (side, replicas)).and_then(value)
-        };
-        let values = (0..comparison.sides.len()).map(of).collect();
-        Row::plain(format!("{figure} per decision, {replicas} replicas"), values)
+fn outage(labels: &[String], turns: &[Vec<Turn>]) -> Plot {
+    let line = |(side, turns): ((usize, String), &Vec<Turn>)| {
+        let Outage { first_ms, interval_ms, ref writes, .. } = turns[0].outage;
+        let points = (0..).zip(writes).flat_map(|(index, writes)| {
+            [index, index + 1].map(|edge| {
+                (
+                    (first_ms + f64::from(edge) * interval_ms) / 1000.0,
+                    *writes as f64 * 1000.0 / interval_ms,
+                )
+            })
+        });
+        Line { side, mark: Mark::Thin, points: points.collect() }
     };
-    let delays =
-        SIZES.map(|replicas| row("message delays", replicas, |it| Some(it.message_delays)));
-    let messages = SIZES.map(|replicas| row("messages", replicas, |it| it.messages));
-    let rows = delays.into_iter().chain(messages);
-    rows.filter(|row| row.medians.iter().any(Option::is_some)).collect()
+    let lines = labels.iter().cloned().enumerate().zip(turns).map(line).collect();
+    let chart =
+        Chart::new("Writes while the leader is killed", ["seconds", "writes per second"], lines);
+    let chart = Chart { moments: vec![(0.0, "the leader is killed".to_owned())], ..chart };
+    Plot::of(&chart, "Acknowledged puts of 32 writers, in the first round.")
 }
 
-/// The columns' names.
-pub(super) fn header(comparison: &Comparison) -> Vec<String> {
-    let labels = comparison.sides.iter().map(|side| side.label.clone());
-    let first = &comparison.sides[0].label;
-    let ratios = labels.clone().skip(1).map(|label| format!("{label} / {first}"));
-    std::iter::once("figure".to_owned()).chain(labels).chain(ratios).collect()
-}
-
-/// The texts of a row's cells.
-pub(super) fn cells(row: &Row) -> Vec<String> {
-    let is_count = |value: f64| value < 100.0 && value.fract() == 0.0;
-    let text = |value| if is_count(value) { value.to_string() } else { number(value) };
-    let medians = row.medians.iter().map(|median| median.map(text));
-    let ratios = row.ratios.iter().map(|ratio| {
-        ratio.map(|Spread { median, least, most }| format!("{median:.2} ({least:.2} to {most:.2})"))
-    });
-    let values = medians.chain(ratios).map(|text| text.unwrap_or_else(|| "-".to_owned()));
-    std::iter::once(row.figure.clone()).chain(values).collect()
-}
-
-/// The table of the command line.
-pub(super) fn table(comparison: &Comparison) -> Table {
-    let header = header(comparison);
-    let mut table = Table::new(&header.iter().map(String::as_str).collect::<Vec<_>>());
-    for row in rows(comparison) {
-        table.row(cells(&row));
-    }
-    table
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::fixture::comparison;
-    use super::*;
-
-    #[test]
-    fn ratios_are_taken_in_each_round_and_their_spread_is_shown() {
-        let row = Row::new(
-            "x",
-            &[
-                vec![Some(100.0), Some(50.0), Some(80.0)],
-                vec![Some(200.0), Some(150.0), Some(80.0)],
-            ],
-        );
-        // The ratio of the medians would be 150 / 80.
-        assert_eq!(row.medians, [Some(80.0), Some(150.0)]);
-        assert_eq!(row.ratio, Some(Spread { median: 2.0, least: 1.0, most: 3.0 }));
-        assert_eq!(cells(&row)[1..], ["80", "150", "2.00 (1.00 to 3.00)"]);
-    }
-
-    #[test]
-    fn an_even_number_of_rounds_has_its_median_between_two() {
-        let row = Row::new("x", &[vec![Some(1.0), Some(2.0)], vec![Some(2.0), Some(8.0)]]);
-        assert_eq!(row.medians, [Some(1.5), Some(5.0)]);
-        assert_eq!(row.ratio, Some(Spread { median: 3.0, least: 2.0, most: 4.0 }));
-    }
-
-    #[test]
-    fn a_figure_that_one_side_lacks_has_no_ratio() {
-        let row = Row::new("x", &[vec![Some(0.0), None], vec![Some(3.0), Some(3.0)]]);
-        assert_eq!(cells(&row)[1..], ["0", "3", "-"]);
-        assert_eq!((row.medians, row.ratio), (vec![Some(0.0), Some(3.0)], None));
-        let none = Row::new("x", &[vec![None], vec![]]);
-        assert_eq!((none.medians, none.ratio), (vec![None, None], None));
-    }
-
-    #[test]
-    fn the_table_names_all_sides_and_has_a_row_for_every_figure() {
-        let comparison = comparison();
-        let names = ["figure", "pbft", "raft", "tendermint", "raft / pbft", "tendermint / pbft"];
-        assert_eq!(header(&comparison), names);
-        let rows: Vec<String> = rows(&comparison).iter().map(|row| cells(row).join("|")).collect();
-        assert_eq!(table(&comparison).render().lines().count(), 2 + rows.len());
-        assert_eq!(
-            rows[0],
-            "writes per second|1,000|2,000|500|2.00 (2.00 to 2.00)|0.50 (0.50 to 0.50)"
-        );
-        let last = [
-            "replicas needed|4|3|4|-|-",
-            "% of the proposals, organization 1|100|100|25|-|-",
-            "% of the proposals, organization 2|0|0|25|-|-",
-            "% of the proposals, organization 3|0|0|25|-|-",
-            "% of the proposals, organization 4|0|-|25|-|-",
-            "message delays per decision, 4 replicas|3.02|-|-|-|-",
-            "messages per decision, 4 replicas|24|-|-|-|-",
-        ];
-        assert_eq!(rows[14..], last);
-    }
+fn purposes(labels: &[String], turns: &[Vec<Turn>], unit: &str, clients: u32) -> Plot {
+    let used = |turn| Some(&step(turn, clients)?.per_operation.as_ref()?.cpu_us_by_purpose);
+    let names =
+        BTreeSet::from_iter(turns.iter().flatten().filter_map(used).flat_map(|it| it.keys()));
+    let of = |name: &String| {
+        Row::new("", turns, |it| {
+            step(it, clients)?.per_operation.as_ref()?.cpu_us_by_purpose.get(name).copied()
+        })
+        .medians
+    };
+    let groups = Vec::from_iter(names.into_iter().map(|name| (name.as_str(), of(name))));
+    let title = format!("CPU time per {unit}, by purpose");
+    let caption = "Microseconds of all replicas together. Each replica times a sample of its work. Transport and the rest is the \
+                   remaining CPU time: QUIC, TLS, the system's network, queues.";
+    Plot { content: bars(&title, labels, &groups), title, caption, is_wide: false }
 }

@@ -1,13 +1,13 @@
 //! The resources that the replicas of a cluster have used, from their `/metrics`.
 
-use serde::Serialize;
+use futures_util::future::try_join_all;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::task::JoinSet;
 
 use super::super::usage::own_cpu_ns;
 
@@ -23,11 +23,8 @@ const REST: &str = "transport and the rest";
 /// The start of the lines that give the CPU time for each purpose.
 const PURPOSE: &str = "conclave_cpu_seconds_total{purpose=\"";
 
-/// The decided batches that a replica has proposed.
-const PROPOSED: &str = "conclave_blocks_proposed_total";
-
 /// The resources used per operation, by all replicas together unless a name says otherwise.
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct PerOperation {
     /// Microseconds of the replicas' CPU.
     pub cpu_us: f64,
@@ -47,8 +44,6 @@ pub struct PerOperation {
 #[derive(Clone, Debug, Default)]
 pub(in crate::cli::bench) struct Counters {
     replicas: BTreeMap<String, f64>,
-    /// The decided batches that each replica has proposed, by its number.
-    proposed: Vec<f64>,
     own: Own,
 }
 
@@ -62,31 +57,18 @@ struct Own {
 impl Counters {
     /// Reads the metrics of every replica. It is an error if one does not answer, because the sums would be too small.
     pub(in crate::cli::bench) async fn read(replicas: &[SocketAddr]) -> io::Result<Self> {
-        let mut answers = JoinSet::new();
-        for (id, replica) in replicas.iter().copied().enumerate() {
-            answers.spawn(async move { (id, metrics(replica).await) });
-        }
         let own = Own {
             cpu_ns: own_cpu_ns(),
             signatures_made: conclave_crypto::signature::made(),
             signatures_checked: conclave_crypto::signature::checked(),
         };
-        let (mut sums, mut proposed) = (BTreeMap::new(), vec![0.0; replicas.len()]);
-        while let Some(answer) = answers.join_next().await {
-            let (id, text) = answer.map_err(io::Error::other)?;
-            for (name, value) in values(&text?) {
+        let mut sums = BTreeMap::new();
+        for text in try_join_all(replicas.iter().copied().map(metrics)).await? {
+            for (name, value) in values(&text) {
                 *sums.entry(name.to_owned()).or_default() += value;
-                if name == PROPOSED {
-                    proposed[id] = value;
-                }
             }
         }
-        Ok(Self { replicas: sums, proposed, own })
-    }
-
-    /// The decided batches that each replica proposed between `self` and `after`.
-    pub(in crate::cli::bench) fn proposals(&self, after: &Self) -> Vec<f64> {
-        self.proposed.iter().zip(&after.proposed).map(|(before, after)| after - before).collect()
+        Ok(Self { replicas: sums, own })
     }
 
     /// The proposals and votes that were sent for each block between `self` and `after`; `None` if there was no block.
@@ -95,7 +77,7 @@ impl Counters {
             self.grown(after, &format!("conclave_step_messages_sent_total{{step=\"{step}\"}}"))
         };
         let messages: f64 = ["proposed", "prepared", "committed"].map(sent).iter().sum();
-        let blocks = self.grown(after, PROPOSED);
+        let blocks = self.grown(after, "conclave_blocks_proposed_total");
         (blocks > 0.0).then(|| messages / blocks)
     }
 
@@ -178,7 +160,7 @@ mod tests {
 
     fn counters(text: &str, own: Own) -> Counters {
         let replicas = values(text).map(|(name, value)| (name.to_owned(), value)).collect();
-        Counters { replicas, proposed: Vec::new(), own }
+        Counters { replicas, own }
     }
 
     #[test]

@@ -1,7 +1,9 @@
 //! The description of a machine, which belongs to every figure measured on it.
 
 use serde::{Deserialize, Serialize};
+use std::fmt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 /// The machine that ran a comparison.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -32,6 +34,49 @@ impl Machine {
     }
 }
 
+impl fmt::Display for Machine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [processor, files] =
+            [&self.processor, &self.file_system].map(|it| it.as_deref().unwrap_or("unknown"));
+        write!(
+            f,
+            "one machine with {} cores (processor: {processor}; file system: {files})",
+            self.cores
+        )
+    }
+}
+
+/// The CPU time that was used up to one moment.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::cli::bench) struct CpuTime {
+    at: Instant,
+    /// By the whole machine, including what its host has taken; `None` where there is no `/proc`.
+    all: Option<Duration>,
+    own: Option<Duration>,
+}
+
+impl CpuTime {
+    pub(in crate::cli::bench) fn now() -> Self {
+        let all = std::fs::read_to_string("/proc/stat").ok().and_then(|it| busy_time(&it));
+        Self { at: Instant::now(), all, own: conclave_system::usage::cpu_time() }
+    }
+
+    /// How busy the processors were until `after`, in percent. The clients have one thread, so this process alone can fill them.
+    pub(in crate::cli::bench) fn busy_until(self, after: Self) -> Option<f64> {
+        let cores = std::thread::available_parallelism().ok()?.get() as u32;
+        let all = after.all?.saturating_sub(self.all?) / cores;
+        let busy = all.max(after.own?.saturating_sub(self.own?));
+        Some((100.0 * busy.div_duration_f64(after.at - self.at)).min(100.0).round())
+    }
+}
+
+/// The first line of `/proc/stat` has hundredths of a second: user, nice, system, idle, iowait, irq, softirq and steal.
+fn busy_time(stat: &str) -> Option<Duration> {
+    let times = Vec::from_iter(stat.split_whitespace().skip(1).take(8));
+    let busy = [0, 1, 2, 5, 6, 7].iter().map(|field| times.get(*field)?.parse::<u64>().ok());
+    Some(Duration::from_millis(10 * busy.sum::<Option<u64>>()?))
+}
+
 /// The type of the innermost mount above a path.
 fn file_system(mounts: &str, place: &Path) -> Option<String> {
     let mounts = mounts.lines().filter_map(|line| {
@@ -46,6 +91,12 @@ fn file_system(mounts: &str, place: &Path) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn idle_time_and_waits_for_the_disk_are_not_busy() {
+        let stat = "cpu  1 2 3 5000 7000 4 5 6 90 90\ncpu0 1";
+        assert_eq!((busy_time(stat), busy_time("cpu 1")), (Some(Duration::from_millis(210)), None));
+    }
 
     #[test]
     fn the_file_system_is_that_of_the_innermost_mount() {

@@ -7,16 +7,13 @@
 //! | file         | job                                                                    |
 //! |--------------|------------------------------------------------------------------------|
 //! | `testnet`    | starts a cluster of any `conclave-node`, and measures it under a load  |
-//! | `loops`      | describes that load, for every kind of side                            |
 //! | `counters`   | the resources that the replicas used meanwhile                         |
-//! | `statistics` | medians and ranges over the rounds                                     |
-//! | `chart`      | draws, and `curve` is the plot of latency against throughput           |
-//! | `machine`    | describes where the figures were measured                              |
+//! | `statistics` | medians, ratios and ranges over the rounds                             |
+//! | `chart`      | draws                                                                  |
+//! | `machine`    | describes where the figures were measured, and how busy it was         |
 
 pub(in crate::cli) mod chart;
 pub(super) mod counters;
-pub(in crate::cli) mod curve;
-pub(in crate::cli) mod loops;
 pub(in crate::cli) mod machine;
 pub(in crate::cli) mod statistics;
 pub(in crate::cli) mod testnet;

@@ -32,6 +32,12 @@ impl Spread {
             Some(numerator? / denominator.filter(|value| *value > 0.0)?)
         }))
     }
+
+    /// The median followed by this text, and then the range if there is one.
+    pub fn with_unit(self, unit: &str) -> String {
+        let [median, least, most] = [self.median, self.least, self.most].map(number);
+        if least == most { median + unit } else { format!("{median}{unit} ({least} to {most})") }
+    }
 }
 
 /// `None` if there are no values.

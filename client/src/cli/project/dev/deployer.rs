@@ -1,14 +1,10 @@
 //! The votes of all owners for each new build.
 
 use conclave_application::{Forms, Input};
-use conclave_client_lib::Client;
-use conclave_client_lib::applications::reason;
 use conclave_client_lib::secret_fields::Declaration;
 use conclave_client_lib::text::printable;
 use conclave_config::shell_word;
-use conclave_module::{Module, digest, with_fixed_versions};
-use conclave_protocol::applications::{Answer, Deploy};
-use conclave_protocol::governance::{Motion, Operation, Reply};
+use conclave_module::{Module, with_fixed_versions};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -17,15 +13,16 @@ use super::{Dev, feed, say};
 use crate::cli::cluster::Cluster;
 use crate::cli::common::json_input::check_json;
 use crate::cli::common::{read_file, text_of};
-use crate::cli::governance::{ask, module_file, vote};
-use crate::cli::output::{Failure, warn};
+use crate::cli::governance::all_owners::Owners;
+use crate::cli::governance::module_file;
+use crate::cli::output::Failure;
 
 /// The project's files with the setup. The first deployment looks only at the last one.
 const SETUPS: [&str; 2] = ["dev/upgrade.json", "dev/setup.json"];
 
 /// The owners of the cluster, and what they have deployed.
 pub(super) struct Deployer {
-    owners: Vec<Client>,
+    owners: Owners,
     project: PathBuf,
     /// The home that the sample commands name. Without it they would go to the user's real cluster.
     caller: PathBuf,
@@ -47,7 +44,7 @@ struct Build {
 }
 
 impl Deployer {
-    pub(super) fn new(cluster: &Cluster, owners: Vec<Client>, options: &Dev) -> Self {
+    pub(super) fn new(cluster: &Cluster, owners: Owners, options: &Dev) -> Self {
         Self {
             owners,
             caller: cluster.genesis.with_file_name("client0"),
@@ -84,15 +81,8 @@ impl Deployer {
             with_fixed_versions(bytes, version, before.map(|it| it.version)).ok_or_else(foreign)?;
         self.number += 1;
         say(&format!("deploy {}", feed::shortened(&setup)))?;
-        let deploy = Deploy {
-            application: name.clone(),
-            version: self.number,
-            prefix: format!("{name}/"),
-            setup,
-            without: Vec::new(),
-        };
-        let Answer { reply, writes } = self.vote(deploy, bytes).await?;
-        reply.map_err(|failure| Failure::invalid(reason(&failure)))?;
+        let writes =
+            self.owners.deploy((&name, self.number), setup, Some(bytes), self.force).await?;
         feed::show_writes(&name, &writes)?;
         if before.is_none_or(|it| it.forms != build.forms) {
             self.show_samples(&name, &build.forms)?;
@@ -142,26 +132,5 @@ impl Deployer {
             ))),
             None => Ok(json.trim().to_owned()),
         }
-    }
-
-    /// Only the proposer tries the module, since the others would find the same.
-    async fn vote(&self, deploy: Deploy, module: Vec<u8>) -> Result<Answer, Failure> {
-        let (proposer, motion) =
-            (&self.owners[0], Motion::DeployModule { deploy, digest: digest(&module) });
-        let vote = vote::proposal(
-            proposer,
-            &ask::overview(proposer).await?,
-            (motion, Some(module)),
-            // The cluster holds no real data, and changing fields is what a developer does there.
-            vote::AcceptedRisks { force: self.force, field_changes: true },
-        )
-        .await?;
-        vote.warnings.iter().for_each(|it| warn(it));
-        let mut reply = ask::send(proposer, &vote.operation).await?.reply;
-        for owner in &self.owners[1..] {
-            let Reply::Voted { proposal, .. } = reply else { break };
-            reply = ask::send(owner, &Operation::Approve(proposal)).await?.reply;
-        }
-        if let Reply::Deployed { answer, .. } = reply { Ok(answer) } else { Err(ask::unexpected()) }
     }
 }

@@ -7,8 +7,6 @@ mod partners;
 mod project_source;
 
 use clap::Args;
-use conclave_client_lib::Client;
-use conclave_config::home::client_config::ClientHome;
 use conclave_config::{ExitCode, dev_clock, shell_word};
 use conclave_system::signals::Hangups;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -20,6 +18,7 @@ use crate::cli::cluster::process::{Process, isolated, log_to};
 use crate::cli::cluster::{Cluster, Shape};
 use crate::cli::for_demo::Page;
 use crate::cli::gateway::parse_origin;
+use crate::cli::governance::all_owners::Owners;
 use crate::cli::output::{Failure, note, print};
 use deployer::Deployer;
 use partners::Partners;
@@ -72,11 +71,7 @@ impl Dev {
         };
         let mut cluster = Cluster::start(&node_binary()?, scratch.path(), &shape)?;
         cluster.all_caught_up("the cluster to start").await?;
-        cluster.until_owners_can_deploy().await?;
-        let owners = cluster.nodes.iter().map(|it| {
-            Ok(Client::connect_without_receipts(ClientHome::load(it.home.join("owner"))?)?)
-        });
-        let owners = owners.collect::<Result<Vec<_>, Failure>>()?;
+        let owners = Owners::of(&mut cluster).await?;
         let seals = self.partners.seal(&cluster, &owners).await?;
         let gateways = addresses[1..].iter().enumerate().map(|(id, address)| {
             start_gateway(&cluster, (id, names[id]), *address, &self.allow_origin)
@@ -126,7 +121,7 @@ fn start_gateway(
     address: SocketAddr,
     origins: &[String],
 ) -> Result<Process, Failure> {
-    let home = cluster.genesis.with_file_name(format!("client{id}"));
+    let home = cluster.client_home(id);
     let mut command = isolated(&own_binary()?);
     command
         .args([

@@ -1,8 +1,6 @@
 //! The organizations of the throwaway cluster, and their seals.
 
 use clap::Args;
-use conclave_client_lib::Client;
-use conclave_client_lib::sealing::SealChange;
 use conclave_client_lib::secret_fields::wrap_name;
 use conclave_client_lib::text::shown;
 use conclave_config::genesis::join_file::organization_name;
@@ -11,7 +9,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use crate::cli::cluster::Cluster;
-use crate::cli::governance::ask;
+use crate::cli::governance::all_owners::{Owners, PlannedSeal};
 use crate::cli::output::Failure;
 
 const USUAL: [&str; 4] = ["acme", "globex", "initech", "umbrella"];
@@ -60,34 +58,26 @@ impl Partners {
     pub(super) async fn seal(
         &self,
         cluster: &Cluster,
-        owners: &[Client],
+        owners: &Owners,
     ) -> Result<Option<String>, Failure> {
-        let members = Vec::from_iter(self.organizations.iter().zip(owners));
-        let mut recipients = Vec::new();
-        for (name, owner) in &members {
-            recipients.push((*name, owner.recipient(false).await.map_err(ask::explain)?));
-        }
-        for (own, owner) in &members {
-            for partner in self.organizations.iter().filter(|it| it != own) {
-                let reads = |name: &String| {
-                    name != *own && (name == partner || Some(name) == self.auditor.as_ref())
+        let (names, mut seals) = (&self.organizations, Vec::new());
+        for (owner, own) in names.iter().enumerate() {
+            for partner in names.iter().filter(|it| *it != own) {
+                let reads = |id: &usize| {
+                    *id != owner
+                        && (names[*id] == *partner || Some(&names[*id]) == self.auditor.as_ref())
                 };
-                let readers =
-                    recipients.iter().filter(|(name, _)| reads(name)).map(|(_, file)| file.clone());
-                let change = SealChange::Create(readers.collect());
-                let draft = owner
-                    .plan_seal(&format!("{own}/{partner}/"), change)
-                    .await
-                    .map_err(ask::explain)?;
-                owner.apply_seal(&draft).await.map_err(ask::explain)?;
+                let (prefix, readers) =
+                    (format!("{own}/{partner}/"), (0..names.len()).filter(reads).collect());
+                seals.push(PlannedSeal { owner, prefix, readers });
             }
         }
-        for (id, (_, owner)) in members.iter().enumerate() {
-            let home = cluster.genesis.with_file_name(format!("client{id}"));
-            owner.hand_out(&home, None).await.map_err(ask::explain)?;
+        owners.seal(&seals).await?;
+        for id in 0..names.len() {
+            owners.hand_out(id, &cluster.client_home(id)).await?;
         }
         let auditor = self.auditor.as_ref().map(|it| format!(", and for {it}")).unwrap_or_default();
-        Ok((!members.is_empty()).then(|| format!("OWN/PARTNER/ for each pair{auditor}")))
+        Ok((!names.is_empty()).then(|| format!("OWN/PARTNER/ for each pair{auditor}")))
     }
 
     /// The options with which the first organization wraps these fields for a partner.
