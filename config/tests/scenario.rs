@@ -66,6 +66,11 @@ fn each_mistake_gets_one_sentence_with_its_line() {
     for (old, new, line, words) in [
         ("seconds = 20", "second = 20", 1, "did you mean `seconds`?"),
         ("seconds = 20", "seconds = \"20s\"", 1, "a whole number from 1 to 300"),
+        ("seconds = 20", "seconds = 20s", 1, "a number has no unit"),
+        ("210.5", "210,5", 4, "a fraction with a point"),
+        ("{ \"Zürich\" = 210.5 }", "{ Zürich = 210.5 }", 4, "accents in quotes"),
+        ("shop.wasm", "..\\modules\\shop.wasm", 11, "in single quotes"),
+        ("member = \"a\"", "member = \"a\u{a0}\"", 10, "a special space"),
         ("\"Lima\", round", "\"Zürich\", round", 4, "is already taken"),
         (", round_trip_ms = { \"Zürich\" = 210.5 }", "", 4, "between Zürich and Lima is missing"),
         ("100 }", "100, round_trip_ms = { Lima = 200 } }", 4, "two round trips"),

@@ -105,6 +105,16 @@ fn a_comparison_takes_calls_with_secret_fields_at_a_rate_and_shows_separate_keys
 }
 
 #[test]
+fn a_load_that_is_refused_leaves_an_earlier_history_alone() {
+    let out = TempDir::new().unwrap();
+    let file = out.path().join("history");
+    std::fs::write(&file, "earlier").unwrap();
+    let line = format!("bench --compare raft,raft --size 99999999 --history {}", file.display());
+    command::run_with_input(&binaries::conclave(), line.split(' '), "", LIMIT).exits(3);
+    assert_eq!(std::fs::read_to_string(file).unwrap(), "earlier");
+}
+
+#[test]
 fn with_etcd_each_kind_of_request_has_a_ratio() {
     if std::process::Command::new("etcd").arg("--version").output().is_err() {
         return skipped("the comparison with etcd", "etcd is not installed");

@@ -62,13 +62,16 @@ fn a_leader_that_lies_loses_writes_only_where_one_reply_is_trusted() {
     assert!(lost[0] > 0.0 && lost[0] < acknowledged[0] && lost[1] == 0.0, "{}", report["answer"]);
     // Only a lie that was really told makes the backups wait for their timeout.
     assert!(
-        row(&report, "pause ms after 6 s, when the leader lies")[1] > 500.0,
+        row(&report, "pause ms from 6 s on, when the leader lies")[1] > 500.0,
         "{}",
         report["answer"]
     );
     assert!(row(&report, "p50 ms of a write in far").iter().all(|it| *it > 80.0), "{report}");
     let page = std::fs::read_to_string(out.path().join("index.html")).unwrap();
-    let lost = format!("Raft lost {} of {} acknowledged writes", lost[0], acknowledged[0]);
+    let lost = format!(
+        "Raft lost {} of its {} acknowledged writes, all of them after",
+        lost[0], acknowledged[0]
+    );
     let parts = [
         "<h1>&lt;Four&gt; &amp; more",
         &lost,
@@ -89,7 +92,11 @@ fn a_crashed_leader_returns_and_a_lie_that_a_protocol_has_not_is_named() {
             .json();
     assert_eq!(row(&report, "of those, lost"), [0.0; 2]);
     assert_eq!(
-        report["answer"][2].as_str().unwrap().matches("was spared a lie").count(),
+        report["answer"][2]
+            .as_str()
+            .unwrap()
+            .matches("not tested against “shop lies (silent)” at 9 s")
+            .count(),
         1,
         "{}",
         report["answer"]
@@ -106,12 +113,28 @@ fn a_crashed_leader_returns_and_a_lie_that_a_protocol_has_not_is_named() {
 }
 
 #[test]
+fn the_answer_says_when_writes_never_resume_and_which_events_did_not_come_about() {
+    let events = r#"{ second = 0, lies = "mill" }, { second = 2, crashes = "leader" }, { second = 2, crashes = "leader" }, { second = 2, crashes = "shop" }"#;
+    let file = CONSORTIUM.replace("EVENTS", events).replace("seconds = 14", "seconds = 5");
+    let report = compare("pbft,paxos", &file, &TempDir::new().unwrap()).succeeds().json();
+    let answer = report["answer"][2].as_str().unwrap();
+    for words in [
+        "lost none",
+        "and did not resume",
+        "More members failed at once than it survives",
+        "not tested against “mill lies” at 0 s and “the leader crashes” at 2 s,",
+    ] {
+        assert_eq!(answer.matches(words).count(), 2, "{words}: {answer}");
+    }
+}
+
+#[test]
 fn a_call_that_the_module_refuses_is_a_mistake_in_its_line() {
     let file =
         CONSORTIUM.replace("EVENTS", "").replace(r#"{"accept":["mill/"#, r#"{"accept":["mil/"#);
     compare("raft,raft", &file, &TempDir::new().unwrap())
         .exits(3)
-        .says(&["s.toml:7: this entry of the load fails"]);
+        .says(&["s.toml:9: this request fails"]);
 }
 
 #[test]

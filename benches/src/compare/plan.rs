@@ -114,7 +114,10 @@ impl System {
         match self {
             Self::Comet => "CometBFT",
             Self::CometDefaults => "CometBFT with its defaults",
-            _ => self.protocol().map_or("etcd", Protocol::title),
+            Self::Etcd => "etcd",
+            Self::Pbft | Self::FastPbft | Self::Tendermint | Self::Raft => {
+                self.protocol().unwrap_or_default().title()
+            }
         }
     }
 

@@ -84,7 +84,9 @@ impl<'a> SourceFile<'a> {
         DeTable::parse(self.text).map_err(|error| {
             let line = error.span().map(|span| self.line(span.start));
             let text = line.and_then(|line| self.text.lines().nth(line.number() - 1));
-            let advice = text.and_then(not_typed).unwrap_or("expected TOML");
+            let advice =
+                text.and_then(|it| not_typed(it).or_else(|| misspelt(it, error.message())));
+            let advice = advice.unwrap_or("expected TOML");
             self.error(line, format!("{}; {advice}", error.message()))
         })
     }
@@ -163,6 +165,25 @@ fn not_typed(line: &str) -> Option<&'static str> {
         }
         _ => None,
     })
+}
+
+/// Returns advice for a line that is written as in prose or on Windows. `error` is the parser's message.
+fn misspelt(line: &str, error: &str) -> Option<&'static str> {
+    let is_number = |value: &str| value.trim_start().starts_with(|it: char| it.is_ascii_digit());
+    let has_comma = line
+        .as_bytes()
+        .windows(3)
+        .any(|it| it[0].is_ascii_digit() && it[1] == b',' && it[2].is_ascii_digit());
+    if error.contains("escape") {
+        Some("put a text with \\ in single quotes")
+    } else if error.contains("unquoted key") {
+        Some("put a key with spaces or accents in quotes")
+    } else if has_comma {
+        Some("write a number without commas, and a fraction with a point")
+    } else {
+        (error.contains("must be quoted") && line.split('=').skip(1).any(is_number))
+            .then_some("a number has no unit")
+    }
 }
 
 /// One table of a file.

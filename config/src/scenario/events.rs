@@ -56,7 +56,7 @@ pub(super) fn events(
             "cut_off" => Fault::IsCutOff,
             _ => Fault::Returns,
         };
-        let second = section.integer("second", 0..=u32::MAX.into())?;
+        let second = section.integer("second", 0..=300)?;
         let event =
             Event { second, member: (member < scenario.members.len()).then_some(member), fault };
         check(&event, &events, scenario.seconds).map_err(|why| section.error(why))?;

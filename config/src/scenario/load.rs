@@ -61,6 +61,8 @@ pub struct CallStep {
     pub about: String,
     /// The members that can read them.
     pub sealed_for: Vec<usize>,
+    /// Its line in the file.
+    pub line: Option<usize>,
 }
 
 impl LoadEntry {
@@ -154,6 +156,7 @@ fn step(section: &Section<'_>, scenario: &Scenario) -> Result<CallStep, ConfigEr
         clients: sender(section, scenario)?,
         json: json(section, "json")?,
         wrap,
+        line: section.line_number("json"),
         about: section.optional_string("about", "a text in quotes")?.unwrap_or_default().to_owned(),
         sealed_for: readers.collect::<Result<_, _>>()?,
     })

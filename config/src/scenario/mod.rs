@@ -261,6 +261,9 @@ fn position(
     let canonical = name::canonical(name);
     names.iter().position(|it| *it == canonical).ok_or_else(|| {
         let advice = match nearest(name, names.iter().copied()) {
+            _ if name.contains(|it: char| it.is_whitespace() && it != ' ') => {
+                "it has a special space, as on web pages; type it again".to_owned()
+            }
             Some(meant) => format!("did you mean {meant:?}?"),
             None => format!("expected one of: {}", names.join(", ")),
         };

@@ -262,7 +262,6 @@ fn malformed<M>(context: &mut AttackContext) -> TraitorMessage<M> {
 }
 
 fn spam<E: Honest>(context: &mut AttackContext, status: &EngineStatus) -> Vec<E::Message> {
-    super::note_lie();
     let (random, far) = (context.random(), context.below(1 << 40));
     let questions = [
         SharedMessage::FetchDecided { after: Sequence(0) },

@@ -41,7 +41,7 @@ pub struct LoneLeader {
 /// Returns the start of a node with this engine.
 #[must_use]
 pub fn start() -> EngineStart<LoneLeader> {
-    tracing::warn!("this replica lies to its clients");
+    super::note_lie();
     EngineStart { lost_journal: LostJournal::Refuse, hands_over: false, recover }
 }
 

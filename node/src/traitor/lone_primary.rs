@@ -57,6 +57,7 @@ impl LonePrimary {
                 out.push(effect);
             }
             while let Some(committed) = self.withheld.remove(&self.committed.next()) {
+                super::note_lie();
                 (self.committed, self.lies) = (committed.sequence, true);
                 out.push(Effect::Commit { committed, after: After::All });
             }

@@ -115,7 +115,7 @@ pub struct Traitor<E: Honest = Pbft> {
 /// The effects of a traitor around this engine.
 type Effects<E> = Vec<Effect<TraitorMessage<<E as Engine>::Message>>>;
 
-/// Logs the first lie. Some attacks leave no other trace by which a test could tell that they took place.
+/// Logs the first lie. Some attacks leave no other trace by which a test or a scenario could tell that they took place.
 fn note_lie() {
     static FIRST: Once = Once::new();
     FIRST.call_once(|| tracing::warn!("the traitor has begun to lie"));
@@ -165,6 +165,7 @@ impl<E: Honest> Traitor<E> {
             effects = alone.rewrite::<E>(effects);
         }
         let effects = if self.attack == Some(Attack::StaleReads) {
+            note_lie();
             self.ledger.freeze(effects)
         } else {
             self.ledger.thaw(effects)
@@ -191,13 +192,14 @@ impl<E: Honest> Traitor<E> {
             Some(attack) => attack.sending::<E>(&mut self.context, to, message),
             None => TraitorVerdict::Pass,
         };
+        // Every attack keeps the proposals that it has seen to itself, which is no lie.
+        if !matches!(verdict, TraitorVerdict::Pass) && !E::shows_proposal(message) {
+            note_lie();
+        }
         let said = match verdict {
             TraitorVerdict::Pass => vec![TraitorMessage::Message(message.clone())],
             TraitorVerdict::Drop => return,
-            TraitorVerdict::Instead(said) => {
-                note_lie();
-                said
-            }
+            TraitorVerdict::Instead(said) => said,
             TraitorVerdict::Later(ms) => {
                 if self.held.len() < HELD_MAX {
                     self.held.push_back((self.now_ms + ms, to, message.clone()));
@@ -226,6 +228,9 @@ impl<E: Honest> Traitor<E> {
         let (status, others) = (self.honest.status(), self.others());
         for to in others {
             let said = attack.speak::<E>(&mut self.context, to, &status);
+            if !said.is_empty() {
+                note_lie();
+            }
             out.extend(said.into_iter().map(|said| send(to, said)));
         }
         out

@@ -4,8 +4,9 @@ use conclave_client_lib::internal::Signing;
 use conclave_client_lib::{ApplicationError, Client, ClientError};
 use conclave_config::ExitCode;
 use conclave_config::home::client_config::ClientHome;
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, RefCell, RefMut};
 use std::collections::HashMap;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use super::history::History;
@@ -13,6 +14,7 @@ use super::identities::spread;
 use super::loops::{Loops, Start, repeat};
 use super::recorder::{Recorder, Window};
 use super::workload::{Call, Workload};
+use crate::cli::common::run_blocking;
 use crate::cli::output::Failure;
 
 /// The most keys whose last value a client remembers.
@@ -24,8 +26,8 @@ pub(super) enum Requests {
     Store,
     /// Calls, with the number of the next one. It outlasts a load, so that a second one on the same cluster repeats no call.
     Calls(Call, Cell<u64>),
-    /// The operations of a history, on so many shared keys.
-    History(RefCell<History>, u32),
+    /// The operations of a history. Its file is replaced only when the first load is ready.
+    History { path: PathBuf, file: RefCell<Option<History>>, shared_keys: u32 },
 }
 
 /// A load with its measurements.
@@ -85,6 +87,16 @@ impl<'a> Load<'a> {
         let client = &client.clone().with_public_prefix("");
         prepare(client, loops.size).await?;
         spread(client, home, loops.identities, async |identities| {
+            if let Requests::History { path, file, .. } = requests
+                && file.borrow().is_none()
+            {
+                let path = path.clone();
+                let create = move || {
+                    History::create(&path, Instant::now())
+                        .map_err(|it| Failure::file("write", &path, &it))
+                };
+                file.replace(Some(run_blocking(create).await?));
+            }
             let write = async |puts| client.transact(&puts).await.map(drop);
             let (workload, window) =
                 (loops.workload(client.prefix(), write).await?, loops.window());
@@ -106,15 +118,28 @@ impl<'a> Load<'a> {
             tokio::time::sleep_until(self.window.start.into()).await;
             Ok((self.signing(), read().await))
         };
+        // The other loops finish their transactions after a fatal failure, since a history needs all of them.
+        let fatal = &RefCell::new(None);
         let clients = (0..self.loops.clients).map(|client| {
             let mut seen = Seen::new();
-            async move |Start { due, .. }| self.one(client, &mut seen, due).await
+            async move |Start { due, .. }| {
+                if let Err(failure) = self.one(client, &mut seen, due).await {
+                    fatal.borrow_mut().get_or_insert(failure);
+                }
+                Ok::<_, Failure>(())
+            }
         });
-        let all = repeat(clients, self.loops.rate, |due| due < self.window.end);
+        let all = async {
+            repeat(clients, self.loops.rate, |due| {
+                due < self.window.end && fatal.borrow().is_none()
+            })
+            .await?;
+            if let Requests::History { file, .. } = self.requests {
+                file.borrow_mut().iter_mut().try_for_each(History::flush).map_err(unwritten)?;
+            }
+            fatal.take().map_or(Ok(()), Err)
+        };
         let ((before, first), ()) = tokio::try_join!(at_start, all)?;
-        if let Requests::History(history, _) = self.requests {
-            history.borrow_mut().flush().map_err(unwritten)?;
-        }
         let after = self.signing();
         let (requests, signatures) =
             (after.requests - before.requests, after.signatures - before.signatures);
@@ -157,12 +182,17 @@ impl<'a> Load<'a> {
                 let (caller, json) = call.numbered(identity, number);
                 caller.call_json(&call.application, &json).await?;
             }
-            (Requests::History(history, keys), _) => {
-                let mut entry = self.workload.step(client, *keys, |key| seen.get(key).cloned());
-                let known = entry
-                    .carry_out(identity, || history.borrow().nanoseconds(Instant::now()))
-                    .await;
-                let written = history.borrow_mut().write(&entry).map_err(unwritten);
+            (Requests::History { file, shared_keys, .. }, _) => {
+                let history = || {
+                    RefMut::map(file.borrow_mut(), |it| {
+                        it.as_mut().expect("the load has created it")
+                    })
+                };
+                let mut entry =
+                    self.workload.step(client, *shared_keys, |key| seen.get(key).cloned());
+                let known =
+                    entry.carry_out(identity, || history().nanoseconds(Instant::now())).await;
+                let written = history().write(&entry).map_err(unwritten);
                 written.map_err(|failure| Failed { failure, would_recur: true })?;
                 match known? {
                     Some(value) if seen.len() < SEEN_MAX => seen.insert(entry.key, value),

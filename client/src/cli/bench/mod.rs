@@ -19,14 +19,12 @@ use conclave_config::ExitCode;
 use conclave_config::program::command_line::on_disk;
 use conclave_protocol::message::REQUEST_WINDOW;
 use std::path::PathBuf;
-use std::time::Instant;
 
 use super::common::json_input::check_json;
 use super::common::secret_fields::SecretFields;
-use super::common::{Common, closing, run_blocking};
+use super::common::{Common, closing};
 use super::output::{Failure, Format};
 use compare::Compare;
-use history::History;
 use load::{Load, Requests};
 use loops::Loops;
 use profile::note_build;
@@ -84,7 +82,7 @@ impl Bench {
         }
         let client =
             if self.loops.receipts { common.connect_with_receipts()? } else { common.connect()? };
-        let requests = self.requests().await?;
+        let requests = self.requests();
         let measure = async |load: &Load<'_>| {
             note_build();
             let (running, ended) = tokio::sync::oneshot::channel();
@@ -133,21 +131,18 @@ impl Bench {
         Err(Failure::invalid(why))
     }
 
-    async fn requests(&self) -> Result<Requests, Failure> {
+    fn requests(&self) -> Requests {
         if let [application, json] = &self.call[..] {
             let call = Call {
                 application: application.clone(),
                 json: json.clone(),
                 secrets: self.secrets.clone(),
             };
-            return Ok(Requests::Calls(call, 0.into()));
+            return Requests::Calls(call, 0.into());
         }
-        let Some(path) = self.history.clone() else { return Ok(Requests::Store) };
-        let create = move || {
-            History::create(&path, Instant::now())
-                .map_err(|error| Failure::file("write", &path, &error))
-        };
-        Ok(Requests::History(run_blocking(create).await?.into(), self.shared_keys))
+        let history =
+            |path| Requests::History { path, file: None.into(), shared_keys: self.shared_keys };
+        self.history.clone().map_or(Requests::Store, history)
     }
 
     /// The word for one operation of the load.

@@ -37,12 +37,17 @@ impl Bench {
 
     /// The load in words.
     pub(super) fn load(&self) -> String {
-        let Loops { clients, size, puts, rate, .. } = self.loops;
+        let Loops { clients, size, puts, rate, receipts, .. } = self.loops;
         let load = match rate {
             None => format!("closed loop of {clients} clients"),
             Some(rate) => format!(
                 "open loop of {rate} transactions/s, at most {clients} in flight, latency from the schedule"
             ),
+        };
+        let load = if receipts {
+            format!("{load}, with receipts where the protocol has them")
+        } else {
+            load
         };
         match (self.level(), self.call.first(), &self.history) {
             (Some(level), ..) => format!("{load}; {level} reads of {size} bytes"),
@@ -50,7 +55,10 @@ impl Bench {
             (.., Some(_)) => {
                 format!("{load}; mixed operations on {} shared keys", self.shared_keys)
             }
-            (None, None, None) => format!("{load}; {puts} puts of {size} bytes per transaction"),
+            (None, None, None) => format!(
+                "{load}; {puts} put{} of {size} bytes per transaction",
+                if puts == 1 { "" } else { "s" }
+            ),
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Prepares a new cluster for a load of calls.
 
+use conclave_application::Input;
+use conclave_client_lib::text::printable;
 use conclave_config::scenario::Application;
 use std::collections::BTreeMap;
 
@@ -17,7 +19,20 @@ pub(super) async fn install(
     secrets: &[(usize, &SecretFields)],
     homes: &[(usize, usize)],
 ) -> Result<(), Failure> {
-    let version = module_file::load(name, 1, module)?.declared().map_or(1, |(_, version)| version);
+    let loaded = module_file::load(name, 1, module)?;
+    let (declared, version) = loaded.declared().unwrap_or((name.clone(), 1));
+    if declared != *name {
+        return Err(Failure::invalid(format!(
+            "this module is {0}; name the application {0} too",
+            printable(&declared)
+        )));
+    }
+    if let Some(why) = loaded.explain(Input::Setup, setup) {
+        return Err(Failure::invalid(format!(
+            "give this module a setup that fits it: {}",
+            printable(&why)
+        )));
+    }
     let members = &cluster.clients[0].genesis().membership.members;
     let names = Vec::from_iter(members.iter().map(|it| it.organization.as_str()));
     let mut seals = BTreeMap::new();

@@ -16,6 +16,7 @@ use clap::{Args, value_parser};
 use conclave_config::program::command_line::on_disk;
 use conclave_config::{ExitCode, shell_word};
 use conclave_protocol::protocols::Protocol;
+use conclave_system::signals::Hangups;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
@@ -110,9 +111,18 @@ pub(super) async fn run(
     note_build();
     let setting = Setting { bench, sides, rounds, node, runner, progress: progress() };
     let started = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
-    let measured = match &consortium {
-        Some(consortium) => consortium.compare(&setting).await,
-        None => turns::measure(&setting).await.and_then(|it| summary::report(&setting, it)),
+    let measure = async {
+        match &consortium {
+            Some(consortium) => consortium.compare(&setting).await,
+            None => summary::report(&setting, turns::measure(&setting).await?),
+        }
+    };
+    // Dropping the runs removes their clusters, also when the terminal is closed.
+    let mut hangups = Hangups::catch()
+        .map_err(|error| Failure::new(ExitCode::Io, format!("cannot start: {error}")))?;
+    let measured = tokio::select! {
+        measured = measure => measured,
+        () = hangups.next() => Err(Failure::new(ExitCode::Interrupted, "interrupted")),
     };
     setting.progress.finish_and_clear();
     let (mut report, runs) = measured?;
@@ -171,7 +181,8 @@ impl Setting<'_> {
             .conditions
             .extend(report.missing.iter().map(|it| format!("A figure is missing: {it}")));
         report.conditions.extend([
-            "In every protocol, a reply means that a quorum has synced the write to disk.".to_owned(),
+            "Of all requests, half take at most the time p50, and 99 % at most p99.".to_owned(),
+"In every protocol, a correct replica acknowledges a write only when a quorum has synced it to disk.".to_owned(),
             match rounds {
                 1 => "Each protocol ran once, on a new cluster; --rounds shows how much the figures vary.".to_owned(),
                 _ => format!("The protocols took turns for {rounds} rounds, on new clusters. A figure is the median, and a ratio has its range in brackets."),

@@ -87,19 +87,21 @@ pub(super) fn header(sides: &[String]) -> Vec<String> {
     ["figure".to_owned()].into_iter().chain(sides.iter().cloned()).chain(ratios).collect()
 }
 
-/// Says whose figures the processors limited, by a row on how busy they were.
-pub(super) fn machine_limit(sides: &[String], busy: &Row) -> String {
+/// Says for which sides the processors limited these `figures`, by a row on how busy they were.
+pub(super) fn machine_limit(sides: &[String], busy: &Row, figures: &str) -> String {
     let limited = (0..sides.len()).filter(|side| busy.medians[*side] >= Some(BUSY_PERCENT));
     let limited =
         listed(limited.map(|side| format!("{} % busy with {}", busy.cell(side), sides[side])));
     if !busy.has_figures() {
-        "This system does not tell how busy its processors were, so they may have limited the figures.".to_owned()
+        format!(
+            "This system does not tell how busy its processors were, so they may have limited {figures}."
+        )
     } else if limited.is_empty() {
-        "The processors had time to spare, so they did not limit these times.".to_owned()
+        format!("The processors had time to spare, so they did not limit {figures}.")
     } else {
         format!(
-            "The processors were {limited}. All replicas and clients share them here, so this machine, and not the protocol, \
-             limited that throughput and latency."
+            "The processors were {limited}. All replicas and clients share them here, so this machine, and not only the protocol, \
+             limited {figures}."
         )
     }
 }
@@ -137,7 +139,7 @@ mod tests {
     #[test]
     fn only_the_sides_that_kept_the_processors_busy_are_called_limited() {
         let says = |busy: [Option<f64>; 2]| {
-            machine_limit(&["one".into(), "two".into()], &Row::plain("", busy.into()))
+            machine_limit(&["one".into(), "two".into()], &Row::plain("", busy.into()), "it")
         };
         assert!(
             says([Some(69.0), Some(93.0)]).starts_with("The processors were 93 % busy with two. ")

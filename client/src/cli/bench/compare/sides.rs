@@ -26,10 +26,18 @@ pub(super) struct Side {
     pub(super) tolerates_lies: bool,
 }
 
+impl Side {
+    /// How many of its replicas may crash.
+    pub(super) fn crashes(&self) -> usize {
+        self.replicas - Faults::tolerated_by(self.name).of(self.replicas).quorum()
+    }
+}
+
 impl FromStr for Protocols {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
+        let text = text.to_lowercase();
         let names: Vec<&str> = text.split(',').map(str::trim).collect();
         if !(2..=SIDES.len()).contains(&names.len()) {
             let example = EngineKind::ALL.map(EngineKind::name).join(",");
@@ -65,7 +73,7 @@ pub(super) fn survival(sides: &[Side]) -> String {
         let (side, names) = (&sides[0], listed(sides.iter().map(|it| it.label.clone())));
         let sizes = Faults::tolerated_by(side.name).of(side.replicas);
         let counted = |count, one, many| format!("{count} {}", if count == 1 { one } else { many });
-        let crashes = counted(sizes.n() - sizes.quorum(), "crash", "crashes");
+        let crashes = counted(side.crashes(), "crash", "crashes");
         let liars = counted(sizes.f(), "liar", "liars");
         let lies =
             if side.tolerates_lies { format!(" or {liars}") } else { ", but no liar".to_owned() };
@@ -86,7 +94,7 @@ mod tests {
             "pbft,tendermint,raft,paxos,vsr,zab".parse(),
             Ok(Protocols(Protocol::ALL[..6].to_vec()))
         );
-        assert_eq!("pbft, pbft".parse(), Ok(Protocols(vec![Pbft; 2])));
+        assert_eq!("pbft, PBFT".parse(), Ok(Protocols(vec![Pbft; 2])));
         for (text, expected) in [
             ("pbft", "expected two to six protocols"),
             ("pbft,raft,pbft,raft,pbft,raft,zab", "expected two to six protocols"),

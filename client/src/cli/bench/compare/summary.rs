@@ -39,7 +39,10 @@ pub(super) fn report(
         separate(rate, |it| it.ops_per_second),
         separate("p50 ms", |it| it.p50_ms),
     ];
-    let busy = Row::new("% of the processors busy", turns, |it| step(it, clients)?.busy_percent);
+    let busy = Row::new("% of the processors busy", turns, |it| {
+        let both = step(it, clients).into_iter().chain(it.separate.iter().map(|it| &it.measured));
+        both.filter_map(|it| it.busy_percent).reduce(f64::max)
+    });
     let mut answer = Vec::from_iter(speeds(
         &format!("With {clients} clients and one signing key"),
         &labels,
@@ -52,7 +55,7 @@ pub(super) fn report(
         rate,
         &summary[2..],
     ));
-    answer.extend([survival(&setting.sides), machine_limit(&labels, &busy)]);
+    answer.extend([survival(&setting.sides), machine_limit(&labels, &busy, "these figures")]);
     let crash_only = BTreeSet::from_iter(
         setting
             .sides

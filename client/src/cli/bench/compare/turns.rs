@@ -107,7 +107,7 @@ async fn turns(
     missing: &mut Vec<String>,
 ) -> Result<Vec<Vec<Turn>>, Failure> {
     let Setting { bench, sides, rounds, progress, .. } = setting;
-    let (module, requests) = (module(bench).await?, bench.requests().await?);
+    let (module, requests) = (module(bench).await?, bench.requests());
     let cases = Vec::from_iter(
         loads(bench).into_iter().flat_map(|it| (0..sides.len()).map(move |side| (it, side))),
     );

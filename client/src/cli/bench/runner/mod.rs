@@ -18,6 +18,7 @@ pub(in crate::cli) mod machine;
 pub(in crate::cli) mod statistics;
 pub(in crate::cli) mod testnet;
 
+use conclave_config::ExitCode;
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
@@ -33,6 +34,12 @@ pub struct Runner {
 impl Runner {
     /// Makes the directory at once: if it cannot be written, that should not turn out after minutes of measuring.
     pub fn new(place: &Path) -> Result<Self, Failure> {
+        if place.is_file() {
+            return Err(Failure::new(
+                ExitCode::Io,
+                format!("{} is a file, and --out takes a directory", place.display()),
+            ));
+        }
         std::fs::create_dir_all(place).map_err(|error| Failure::file("make", place, &error))?;
         Ok(Self { place: place.to_owned() })
     }

@@ -1,11 +1,12 @@
 //! The events that strike the members of a scenario.
 
+use conclave_config::ExitCode;
 use conclave_config::scenario::{Event, Fault, LIE_ALONE, Scenario};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use tokio::time::{sleep_until, timeout_at};
+use tokio::time::{sleep, sleep_until, timeout_at};
 
 use super::super::sides::Side;
 use super::Consortium;
@@ -15,8 +16,12 @@ use crate::cli::cluster::node::Node;
 use crate::cli::cluster::proxy::Proxies;
 use crate::cli::output::Failure;
 
-/// The time before an event at which the leader is looked for. That takes a while if a replica is down.
-const LOOK_AHEAD: Duration = Duration::from_millis(600);
+/// The time before an event from which the leader is looked for. One look takes a while if a replica is down.
+const LOOK_AHEAD: Duration = Duration::from_millis(900);
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+/// The words that a traitor logs with its first lie.
+const HAS_LIED: &str = "the traitor has begun to lie";
 
 /// The state of the members in one run.
 pub(super) struct Faults<'a> {
@@ -25,19 +30,24 @@ pub(super) struct Faults<'a> {
     side: &'a Side,
     proxies: &'a Proxies,
     cut_off: BTreeSet<usize>,
-    /// The members that have confirmed writes alone, and so cannot return.
+    /// The members that were told to confirm writes alone, and so cannot return.
     forked: BTreeSet<usize>,
-}
-
-/// Whether the traitor can tell this lie in a cluster of this side. Otherwise the member stays correct.
-pub(super) fn can_tell(side: &Side, lie: &str) -> bool {
-    side.tolerates_lies || (lie == LIE_ALONE && side.protocol.relative().is_none())
+    /// The members that each event has struck. There is none if it had no effect.
+    pub(super) struck: Vec<Vec<usize>>,
 }
 
 impl<'a> Faults<'a> {
     pub(super) fn new(consortium: &'a Consortium, side: &'a Side, proxies: &'a Proxies) -> Self {
         let (scenario, traitor) = (&consortium.scenario, consortium.traitor.as_deref());
-        Self { scenario, traitor, side, proxies, cut_off: BTreeSet::new(), forked: BTreeSet::new() }
+        Self {
+            scenario,
+            traitor,
+            side,
+            proxies,
+            cut_off: BTreeSet::new(),
+            forked: BTreeSet::new(),
+            struck: Vec::new(),
+        }
     }
 
     /// Restarts the members that may have to lie as traitors that wait for a signal, and gives the lead to the first member.
@@ -62,43 +72,80 @@ impl<'a> Faults<'a> {
         cluster.give_lead(0).await
     }
 
-    /// Plays the events of a run that begins at `start`. Returns the members that each has struck.
+    /// Plays the events of a run that begins at `start`.
     pub(super) async fn play(
         &mut self,
         cluster: &mut Cluster,
         start: Instant,
-    ) -> Result<Vec<Vec<usize>>, Failure> {
-        let (mut struck, mut leader, mut former_leaders) = (Vec::new(), 0, Vec::new());
+    ) -> Result<(), Failure> {
+        let (mut leader, mut former_leaders) = (0, Vec::new());
         for Event { second, member, fault } in &self.scenario.events {
             let due = start + Duration::from_secs(*second);
-            let members = match (member, fault) {
+            let mut members = match (member, fault) {
                 (Some(member), _) => vec![*member],
                 (None, Fault::Returns) => std::mem::take(&mut former_leaders),
                 (None, _) => {
                     sleep_until((due - LOOK_AHEAD).into()).await;
-                    // While nobody leads, the last leader is struck.
-                    leader =
-                        timeout_at(due.into(), cluster.primary()).await.unwrap_or(Ok(leader))?;
-                    former_leaders.push(leader);
-                    vec![leader]
+                    while let Ok(named) = timeout_at(due.into(), cluster.primary()).await {
+                        leader = named?;
+                        sleep(LOOK_EVERY.min(due - Instant::now())).await;
+                    }
+                    // The others name a leader that is gone until they have replaced it.
+                    let is_gone = cluster.nodes[leader].process_id().is_none()
+                        || self.cut_off.contains(&leader);
+                    former_leaders.extend((!is_gone).then_some(leader));
+                    Vec::from_iter((!is_gone).then_some(leader))
                 }
             };
             sleep_until(due.into()).await;
+            members.retain(|id| self.has_effect(*id, &cluster.nodes[*id], fault));
             members.iter().try_for_each(|id| self.strike(*id, &mut cluster.nodes[*id], fault))?;
-            struck.push(members);
+            self.struck.push(members);
         }
-        Ok(struck)
+        Ok(())
     }
 
-    /// Removes the members whose ledgers have forked, and lets all others return.
+    /// Forgets the lies that were never told, stops the members whose ledgers have forked, and lets all others return.
+    /// Fails if those are too few.
     pub(super) fn end(&mut self, cluster: &mut Cluster) -> Result<(), Failure> {
-        self.forked.iter().for_each(|id| cluster.nodes[*id].kill());
-        cluster.require_running("the end of the scenario")?;
-        cluster
-            .nodes
+        let has_lied = |id: &usize| {
+            fs::read_to_string(&cluster.nodes[*id].log).is_ok_and(|it| it.contains(HAS_LIED))
+        };
+        let lies = self
+            .struck
             .iter_mut()
-            .enumerate()
-            .try_for_each(|(id, node)| self.strike(id, node, &Fault::Returns))
+            .zip(&self.scenario.events)
+            .filter(|(_, it)| matches!(it.fault, Fault::Lies(_)));
+        lies.for_each(|(members, _)| members.retain(has_lied));
+        self.forked.retain(has_lied);
+        cluster.require_running("the end of the scenario")?;
+        for (id, node) in cluster.nodes.iter_mut().enumerate() {
+            if self.forked.contains(&id) {
+                node.kill()
+            } else {
+                self.strike(id, node, &Fault::Returns)?
+            }
+        }
+        if self.forked.len() > self.side.crashes() {
+            return Err(Failure::new(
+                ExitCode::Error,
+                "so many members have lied that the others are no quorum",
+            ));
+        }
+        Ok(())
+    }
+
+    fn has_effect(&self, id: usize, node: &Node, fault: &Fault) -> bool {
+        let (runs, side) = (node.process_id().is_some(), self.side);
+        match fault {
+            Fault::Crashes | Fault::IsCutOff => runs,
+            // Among the protocols that tolerate only crashes, the traitor has one lie, and none for the relatives.
+            Fault::Lies(lie) => {
+                runs && (side.tolerates_lies
+                    || (lie == LIE_ALONE && side.protocol.relative().is_none()))
+            }
+            Fault::Returns => !self.forked.contains(&id),
+        }
     }
 
     fn strike(&mut self, id: usize, node: &mut Node, fault: &Fault) -> Result<(), Failure> {
@@ -106,7 +153,7 @@ impl<'a> Faults<'a> {
         match fault {
             Fault::Crashes => node.kill(),
             Fault::IsCutOff => drop(self.cut_off.insert(id)),
-            Fault::Lies(lie) if can_tell(self.side, lie) => {
+            Fault::Lies(lie) => {
                 if lie == LIE_ALONE {
                     self.forked.insert(id);
                     node.retire();
@@ -115,19 +162,18 @@ impl<'a> Faults<'a> {
                     fs::write(&signal, "")
                         .map_err(|error| Failure::file("write", &signal, &error))?;
                 } else {
-                    // This traitor lies from its start, which is quicker than an election.
+                    // Here the traitor takes no signal. A leader is back before the others elect another one.
                     self.restart_as_traitor(node)?;
                 }
             }
-            Fault::Returns if !self.forked.contains(&id) => {
+            Fault::Returns => {
                 self.cut_off.remove(&id);
-                // There is no such file unless it has lied.
+                // There is no such file unless it was told to lie.
                 let _ = fs::remove_file(signal);
                 if node.process_id().is_none() {
                     node.start()?;
                 }
             }
-            Fault::Lies(_) | Fault::Returns => {}
         }
         connect_sites(self.scenario, self.proxies, &self.cut_off);
         Ok(())

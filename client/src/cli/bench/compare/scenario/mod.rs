@@ -4,10 +4,12 @@
 //! last reads back each write that was acknowledged meanwhile.
 //!
 //! [`traffic`] has the clients, [`tally`] counts their requests, [`network`] sets the links, [`faults`] strikes the members,
-//! and [`summary`] makes the report.
+//! and [`summary`] makes the report from the [`results`], beginning with the [`answer`].
 
+mod answer;
 mod faults;
 pub(in crate::cli) mod network;
+mod results;
 mod summary;
 mod tally;
 mod traffic;
@@ -32,6 +34,7 @@ use crate::cli::cluster::node::{TRAITOR, find_program, run_node};
 use crate::cli::cluster::proxy::Proxies;
 use crate::cli::output::Failure;
 use faults::Faults;
+use results::Results;
 use tally::{Latency, Second, Tally};
 use traffic::Traffic;
 
@@ -50,10 +53,10 @@ struct Run {
     seconds: Vec<Second>,
     /// How busy the processors were in each of those.
     busy_percent: Vec<Option<f64>>,
-    /// The members that each event struck.
+    /// The members that each event struck; none if it did not come about.
     struck: Vec<Vec<usize>>,
-    /// The longest time without an acknowledged write after each event.
-    pauses_ms: Vec<f64>,
+    /// The second after which no write was acknowledged any more, although clients tried.
+    stopped_s: Option<usize>,
     /// The requests that failed or never started.
     failed: u64,
     first_failure: Option<String>,
@@ -70,6 +73,8 @@ struct Calm {
     #[serde(flatten)]
     measured: Measurement,
     latencies: Vec<Latency>,
+    /// The requests that failed or never started.
+    failed: u64,
     /// The mean time by which the proxies delivered a packet too late.
     proxies_late_ms: f64,
 }
@@ -98,7 +103,13 @@ impl Consortium {
             runs[*index].push(self.run(setting, side, &mut missing).await?);
             setting.progress.inc(1);
         }
-        let report = summary::report(&self.scenario, &setting.sides, &runs, &setting.bench.loops);
+        let results = Results {
+            scenario: &self.scenario,
+            sides: &setting.sides,
+            labels: setting.labels(),
+            runs: &runs,
+        };
+        let report = summary::report(&results, &setting.bench.loops);
         let sites = Vec::from_iter(self.scenario.sites.iter().map(|it| &it.name));
         Ok((
             Report { missing, ..report },
@@ -138,7 +149,7 @@ impl Consortium {
                 ),
             );
             testnet.cluster.give_lead(leader.unwrap_or(0)).await?;
-            // Clients that connect now know the leader, while busy ones follow it only after seconds.
+            // A connected client keeps sending to the old leader for some seconds, so new ones take over.
             traffic.connect(&testnet).await?;
             calm.push(Calm {
                 leader_site,
@@ -152,20 +163,24 @@ impl Consortium {
         traffic.connect(&testnet).await?;
         let window =
             Window::new(Instant::now(), Duration::ZERO, Duration::from_secs(scenario.seconds));
-        let tally = RefCell::new(Tally::with_events(window, scenario));
-        let ((), struck, busy_percent) = tokio::join!(
+        let tally = RefCell::new(Tally::over_time(window, scenario));
+        let ((), played, busy_percent) = tokio::join!(
             traffic.run(&tally),
             faults.play(&mut testnet.cluster, window.start),
             busy_by_second(window)
         );
-        let (struck, tally) = (struck?, tally.into_inner());
+        played?;
         setting.show(side, "the writes are read back");
-        faults.end(&mut testnet.cluster)?;
-        let lost = traffic.count_lost(&testnet, &tally.acknowledged).await;
+        let tally = tally.into_inner();
+        let lost = async {
+            faults.end(&mut testnet.cluster)?;
+            traffic.find_lost(&testnet, &tally.acknowledged).await
+        };
         let lost = lost
+            .await
             .map_err(|why| missing.push(format!("the lost writes of {}: {why}", side.label)))
             .ok();
-        Ok(Run { calm, busy_percent, struck, lost, ..tally.into_run() })
+        Ok(Run { calm, busy_percent, struck: faults.struck, ..tally.into_run(lost) })
     }
 
     /// The members that lead without faults: the first of each site, in the order in which the lead passes on, so the file's first
@@ -198,6 +213,7 @@ async fn without_faults(
         leader_site: None,
         measured: Measurement::of(&tally.all, [before, after])?,
         latencies: tally.latencies(),
+        failed: tally.failed(),
         proxies_late_ms: (last.late - first.late).as_secs_f64() * 1000.0
             / (last.sent - first.sent).max(1) as f64,
     })

@@ -1,72 +1,62 @@
 //! The report on a scenario.
 
-use conclave_config::scenario::{Event, Fault, LIE_ALONE, Scenario};
+use conclave_config::scenario::{Fault, LIE_ALONE, Scenario, Work};
 
 use super::super::page::{Plot, Report, table};
-use super::super::rows::{BUSY_PERCENT, Row, listed, machine_limit};
-use super::super::sides::{Side, survival};
-use super::faults::can_tell;
+use super::super::rows::{Row, listed, machine_limit};
+use super::super::sides::survival;
+use super::answer::Outcomes;
+use super::results::Results;
 use super::tally::{Kind, Second};
 use super::{Calm, Run};
 use crate::cli::bench::loops::Loops;
 use crate::cli::bench::recorder::Summary;
 use crate::cli::bench::runner::chart::{Chart, Line, Mark, bars};
-use crate::cli::bench::runner::statistics::{Spread, number};
 
-/// The runs of each side, by round.
-struct Results<'a> {
-    scenario: &'a Scenario,
-    sides: &'a [Side],
-    labels: Vec<String>,
-    runs: &'a [Vec<Run>],
-}
-
-pub(super) fn report(
-    scenario: &Scenario,
-    sides: &[Side],
-    runs: &[Vec<Run>],
-    loops: &Loops,
-) -> Report {
-    let results = Results {
-        scenario,
-        sides,
-        labels: sides.iter().map(|it| it.label.clone()).collect(),
-        runs,
-    };
+pub(super) fn report(results: &Results<'_>, loops: &Loops) -> Report {
+    let Results { scenario, sides, labels, runs } = results;
     let [writes, receipts, reads] = [Kind::Write, Kind::Receipt, Kind::Read]
         .map(|kind| results.by_site(kind, "p50", |it| it.p50_ms));
-    let quoted = if writes.is_empty() { &receipts } else { &writes };
-    let pauses = Vec::from_iter(scenario.events.iter().enumerate().map(|(index, it)| {
-        Row::new(
-            format!("pause ms after {} s, when {}", it.second, results.event(it)),
-            runs,
-            |run| Some(run.pauses_ms[index]),
-        )
-    }));
-    // A median could hide a loss.
+    // A median could hide a loss or a long pause.
     let sum = |figure, value: fn(&Run) -> Option<f64>| {
         Row::plain(figure, runs.iter().map(|it| it.iter().map(value).sum()).collect())
     };
-    let counts = [
-        sum("acknowledged writes", |it| Some(it.acknowledged as f64)),
-        sum("of those, lost", |it| Some(it.lost? as f64)),
-        sum("failed requests", |it| Some(it.failed as f64)),
-    ];
-    let busy = Row::new("% of the processors busy", runs, |it| it.calm[0].measured.busy_percent);
-    let answer = vec![
-        results.cost(quoted),
-        survival(sides),
-        results.losses(&counts, &pauses),
-        machine_limit(&results.labels, &busy) + &results.busy_seconds(),
-    ];
-    let plots = results.plots(quoted);
-    let tails = results.by_site(Kind::Write, "p99", |it| it.p99_ms);
+    let pause = |figure: String, from: usize, to: usize| {
+        let longest = |runs: &Vec<Run>| {
+            runs.iter().flat_map(|it| &it.seconds[from..to]).map(|it| it.pause_ms).reduce(f64::max)
+        };
+        Row::plain(figure, runs.iter().map(longest).collect())
+    };
+    let (moments, end) = (results.moments(), scenario.seconds as usize);
+    let ends = moments.iter().skip(1).map(|(second, _)| *second).chain([end]);
+    let pauses = moments.iter().zip(ends).map(|((from, what), to)| {
+        pause(format!("pause ms from {from} s on, when {what}"), *from, to)
+    });
+    let outcomes = Outcomes {
+        acknowledged: sum("acknowledged writes", |it| Some(it.acknowledged as f64)),
+        lost: sum("of those, lost", |it| Some(it.lost? as f64)),
+        failed: sum("failed requests", |it| Some(it.failed as f64)),
+        pause: pause("longest pause ms".to_owned(), 0, end),
+    };
+    let failed = sum("failed requests without faults", |it| {
+        Some(it.calm.iter().map(|it| it.failed as f64).sum())
+    });
+    let busy = Row::new("% of the processors busy without faults", runs, |it| {
+        it.calm.iter().filter_map(|it| it.measured.busy_percent).reduce(f64::max)
+    });
+    let machine =
+        machine_limit(labels, &busy, "the figures without faults") + &results.busy_seconds();
+    let answer =
+        vec![results.cost(&writes, &failed), survival(sides), results.losses(&outcomes), machine];
+    let (plots, tails) =
+        (results.plots(&writes), results.by_site(Kind::Write, "p99", |it| it.p99_ms));
     let mut summary =
         Vec::from_iter([writes, tails, receipts, reads].into_iter().flatten().map(|(_, row)| row));
     summary.push(Row::new("requests per second", runs, |it| {
         Some(it.calm[0].measured.load.ops_per_second)
     }));
-    summary.extend(pauses.into_iter().chain(counts).chain([busy]));
+    summary.extend([failed, outcomes.acknowledged, outcomes.lost, outcomes.failed, outcomes.pause]);
+    summary.extend(pauses.chain([busy]));
     summary.push(Row::new("ms by which the proxies were late", runs, |it| {
         Some(it.calm[0].proxies_late_ms)
     }));
@@ -86,10 +76,6 @@ fn latency(calm: &Calm, site: usize, kind: Kind) -> Option<&Summary> {
 }
 
 impl Results<'_> {
-    fn site(&self, site: usize) -> &str {
-        &self.scenario.sites[site].name
-    }
-
     /// A row for each site that has sent such requests, without faults and with the first member as leader.
     fn by_site(
         &self,
@@ -108,97 +94,6 @@ impl Results<'_> {
         rows.filter(|(_, row)| row.has_figures()).collect()
     }
 
-    fn event(&self, Event { member, fault, .. }: &Event) -> String {
-        let who = member.map_or("the leader", |it| &self.scenario.members[it].name);
-        match fault {
-            Fault::Crashes => format!("{who} crashes"),
-            Fault::IsCutOff => format!("{who} is cut off"),
-            Fault::Lies(lie) if lie == LIE_ALONE => format!("{who} lies"),
-            Fault::Lies(lie) => format!("{who} lies ({lie})"),
-            Fault::Returns if member.is_none() => "the old leader returns".to_owned(),
-            Fault::Returns => format!("{who} returns"),
-        }
-    }
-
-    /// What a write costs at each site.
-    fn cost(&self, writes: &[(usize, Row)]) -> String {
-        let sentences = self.labels.iter().enumerate().map(|(side, label)| {
-            let known = || writes.iter().filter(|(_, row)| row.medians[side].is_some());
-            let times = listed(
-                known().map(|(site, row)| format!("{} ms in {}", row.cell(side), self.site(*site))),
-            );
-            let ratios = Spread::of(
-                known().filter_map(|(_, row)| Some(row.ratios[side.checked_sub(1)?]?.median)),
-            );
-            let ratio = ratios.map_or(String::new(), |Spread { least, most, .. }| {
-                let range = if number(least) == number(most) {
-                    number(most)
-                } else {
-                    format!("{} to {}", number(least), number(most))
-                };
-                format!(", which is {range} times as long as with {}", self.labels[0])
-            });
-            if times.is_empty() {
-                format!("With {label}, no write was measured; give it a longer --duration.")
-            } else {
-                format!("With {label}, a write takes {times}{ratio}.")
-            }
-        });
-        Vec::from_iter(sentences).join("\n")
-    }
-
-    /// How many writes each side has lost, and how long they paused.
-    fn losses(&self, [acknowledged, lost, failed]: &[Row; 3], pauses: &[Row]) -> String {
-        let sentences = self.sides.iter().enumerate().map(|(side, it @ Side { label, .. })| {
-            let all = format!("of {} acknowledged writes", acknowledged.cell(side));
-            let mut parts = vec![match lost.medians[side] {
-                None => format!("lost an unknown part {all}"),
-                Some(0.0) => format!("lost none {all}"),
-                Some(_) => format!("lost {} {all}", lost.cell(side)),
-            }];
-            let longest = pauses.iter().max_by(|a, b| {
-                a.medians[side].unwrap_or(0.0).total_cmp(&b.medians[side].unwrap_or(0.0))
-            });
-            parts.extend(longest.map(|row| format!("paused for up to {} ms", row.cell(side))));
-            parts.extend(
-                (failed.medians[side] > Some(0.0))
-                    .then(|| format!("failed {} requests", failed.cell(side))),
-            );
-            let is_spared = self
-                .scenario
-                .events
-                .iter()
-                .any(|event| matches!(&event.fault, Fault::Lies(lie) if !can_tell(it, lie)));
-            let spared = if is_spared {
-                "; it was spared a lie that the traitor cannot tell in this protocol"
-            } else {
-                ""
-            };
-            format!("{label} {}{spared}.", listed(parts))
-        });
-        let seconds = self.scenario.seconds;
-        let when = if pauses.is_empty() {
-            format!("In {seconds} s without faults")
-        } else {
-            format!("In {seconds} s with the faults below")
-        };
-        format!("{when}:\n{}", Vec::from_iter(sentences).join("\n"))
-    }
-
-    /// Says for how long the processors limited the plots over time.
-    fn busy_seconds(&self) -> String {
-        let busy = self.runs.iter().map(|runs| {
-            runs[0].busy_percent.iter().filter(|it| **it >= Some(BUSY_PERCENT)).count()
-        });
-        let limited = busy.zip(&self.labels).filter(|(seconds, _)| *seconds > 0);
-        let limited = listed(limited.map(|(seconds, label)| format!("{seconds} s with {label}")));
-        if limited.is_empty() {
-            limited
-        } else {
-            format!(" In the plots over time, they were the limit for {limited}.")
-        }
-    }
-
     fn plots(&self, writes: &[(usize, Row)]) -> Vec<Plot> {
         let lines = |mark: Mark, value: fn(&Second) -> f64| {
             self.labels.iter().cloned().enumerate().zip(self.runs).map(move |(side, runs)| {
@@ -210,13 +105,15 @@ impl Results<'_> {
         };
         let over_time = |title, unit, lines| {
             let moments =
-                self.scenario.events.iter().map(|it| (it.second as f64, self.event(it))).collect();
+                self.moments().into_iter().map(|(second, what)| (second as f64, what)).collect();
             Chart { moments, is_wide: true, ..Chart::new(title, ["seconds", unit], lines) }
         };
+        let lost = lines(Mark::Thin, |it| if it.lost > 0 { it.lost as f64 } else { f64::NAN });
+        let replies = lines(Mark::Thick, |it| it.replies as f64);
         let throughput = over_time(
             "Throughput over time",
-            "replies per second",
-            lines(Mark::Thick, |it| it.replies as f64).collect(),
+            "per second: replies thick, lost writes thin",
+            replies.chain(lost).collect(),
         );
         let median =
             lines(
@@ -237,7 +134,8 @@ impl Results<'_> {
         let groups = Vec::from_iter(
             writes.iter().map(|(site, row)| (self.site(*site), row.medians.clone())),
         );
-        let caption = "The median in ms, without faults, while the first member leads.";
+        let caption =
+            "The median in ms, without faults. Where there is one leader, it is the first member.";
         vec![
             Plot::of(
                 &throughput,
@@ -328,21 +226,23 @@ impl Results<'_> {
         let (duration, warm_up, first) =
             (loops.duration.as_secs_f64(), loops.warm_up.as_secs_f64(), &members[0].name);
         conditions.push(format!(
-            "Latencies and costs were measured without faults, for {duration} s after {warm_up} s of warm-up, with {first} as leader. \
-             The faults came in a run of their own, after which each acknowledged write was read back. The plots show the first round, and counts are sums."
+            "Latencies and costs were measured without faults, for {duration} s after {warm_up} s of warm-up, and with {first} as leader where there is one. \
+             The faults came in a run of their own, after which each acknowledged write was read back. The plots over time show the first round, counts are sums, and pauses are the longest."
         ));
         if events.iter().any(|it| it.fault == Fault::Lies(LIE_ALONE.to_owned())) {
             conditions.push("The member that lies confirms writes to its clients as their leader, and tells no other member.".to_owned());
+        }
+        if self.scenario.load.iter().any(|it| matches!(it.work, Work::Receipt(_))) {
+            conditions.push("A put with a receipt also counts as a write. Protocols that survive no liar have no receipts.".to_owned());
         }
         for (label, runs) in self.labels.iter().zip(self.runs) {
             let leaders = events
                 .iter()
                 .zip(&runs[0].struck)
                 .filter(|(it, _)| it.member.is_none() && it.fault != Fault::Returns);
-            let leaders = listed(
-                leaders
-                    .map(|(it, struck)| format!("{} at {} s", members[struck[0]].name, it.second)),
-            );
+            let leaders = listed(leaders.filter_map(|(it, struck)| {
+                Some(format!("{} at {} s", members[*struck.first()?].name, it.second))
+            }));
             conditions.extend(
                 (!leaders.is_empty()).then(|| format!("With {label}, the leader was {leaders}.")),
             );

@@ -32,6 +32,10 @@ const PUTS: &str = "put/";
 /// The pause of a loop after a failure, which may come at once.
 const FAILURE_PAUSE: Duration = Duration::from_millis(100);
 
+/// The failure of a client that has caught a liar.
+const HALTED: &str =
+    "a client noticed that the member which it trusts lacks earlier writes, and stopped";
+
 /// The lookups of calls that are in flight together.
 const LOOKUPS_MAX: usize = 64;
 
@@ -116,14 +120,16 @@ impl<'a> Traffic<'a> {
         let trials = trials.map(async |(entry, sender)| {
             let tried = async {
                 if let Work::Read(bytes) = entry.work {
-                    self.clients[sender[0]][0][0]
-                        .put(&key_to_read(bytes), &random_value(bytes))
-                        .await?;
+                    let (client, key) = (&self.clients[sender[0]][0][0], key_to_read(bytes));
+                    client
+                        .put(&key, &random_value(bytes))
+                        .await
+                        .map_err(|it| (entry.line, it.into()))?;
                 }
                 self.send(entry, sender, Instant::now(), &tally).await
             };
-            tried.await.map_err(|why| {
-                self.scenario.mistake(entry.line, format!("this entry of the load fails: {why}"))
+            tried.await.map_err(|(line, why)| {
+                self.scenario.mistake(line, format!("this request fails: {why}"))
             })
         });
         Ok(try_join_all(trials).await.map(drop)?)
@@ -138,9 +144,17 @@ impl<'a> Traffic<'a> {
                 if window.is_over() {
                     tally.borrow_mut().all.unsent(due, Instant::now());
                 } else if let Ok(entry) = mix.choose_weighted(&mut rand::rng(), |it| it.weight)
-                    && let Err(failure) =
+                    && let Err((_, failure)) =
                         self.send(entry, [group, number as usize], due, tally).await
                 {
+                    // The client's own words name a file that is gone when the report is read.
+                    let has_halted = self
+                        .clients
+                        .iter()
+                        .flatten()
+                        .flatten()
+                        .any(|it| it.ledger_went_back().is_some());
+                    let failure = if has_halted { Failure::invalid(HALTED) } else { failure };
                     tally.borrow_mut().all.failed(due, &failure);
                     tokio::time::sleep(FAILURE_PAUSE).await;
                 }
@@ -155,12 +169,12 @@ impl<'a> Traffic<'a> {
         join_all(groups).await;
     }
 
-    /// Closes the clients, and counts the writes that the ledger lacks.
-    pub(super) async fn count_lost(
+    /// Closes the clients, and returns the second of each write that the ledger lacks.
+    pub(super) async fn find_lost(
         &self,
         testnet: &Testnet,
-        acknowledged: &[Written],
-    ) -> Result<usize, Failure> {
+        acknowledged: &[(Written, usize)],
+    ) -> Result<Vec<usize>, Failure> {
         join_all(self.clients.iter().flatten().flatten().map(Client::close)).await;
         // These homes have never heard a liar.
         let members = self.scenario.members.len();
@@ -192,8 +206,15 @@ impl<'a> Traffic<'a> {
                 .await?
                 .is_none()),
         };
-        let checks = stream::iter(acknowledged).map(is_lost).buffer_unordered(LOOKUPS_MAX);
-        checks.try_fold(0, async |lost, is_lost| Ok(lost + usize::from(is_lost))).await
+        let check = async |(written, second): &(Written, usize)| {
+            Ok::<_, Failure>(is_lost(written).await?.then_some(*second))
+        };
+        stream::iter(acknowledged)
+            .map(check)
+            .buffer_unordered(LOOKUPS_MAX)
+            .try_filter_map(async |it| Ok(it))
+            .try_collect()
+            .await
     }
 
     fn mix(&self, group: usize) -> Vec<&'a LoadEntry> {
@@ -204,55 +225,66 @@ impl<'a> Traffic<'a> {
             .collect()
     }
 
-    /// Sends the requests of one entry, and records those that succeed. The keys of a group take turns.
+    /// Sends the requests of one entry, and records those that succeed. The keys of a group take turns. A failure comes with its line.
     async fn send(
         &self,
         entry: &LoadEntry,
         [group, turn]: [usize; 2],
         mut due: Instant,
         tally: &RefCell<Tally>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), (Option<usize>, Failure)> {
         let number = self.next.replace(self.next.get() + 1);
         let clients_of = |group: usize| &self.clients[group][turn % self.clients[group].len()];
-        let record = |group: usize, kind, due, written| {
+        let record = |group: usize, kinds: &[Kind], due| {
             tally.borrow_mut().record(
-                (self.scenario.clients[group].site, kind),
+                self.scenario.clients[group].site,
+                kinds,
                 [due, Instant::now()],
-                written,
-            );
-        };
-        let [client, with_receipts] = clients_of(group);
-        let put = async |client: &Client, bytes| {
-            client.put(format!("{PUTS}{number}").as_bytes(), &random_value(bytes)).await
+            )
         };
         match &entry.work {
-            Work::Put(bytes) => {
-                put(client, *bytes).await?;
-                record(group, Kind::Write, due, Some(Written::Put(number)));
-            }
-            Work::Receipt(bytes) => {
-                // Writing the receipt is part of its cost.
-                drop(put(with_receipts, *bytes).await?.1.receipt());
-                record(group, Kind::Receipt, due, Some(Written::Put(number)));
+            Work::Put(bytes) | Work::Receipt(bytes) => {
+                let client =
+                    &clients_of(group)[usize::from(matches!(entry.work, Work::Receipt(_)))];
+                let (key, value) = (format!("{PUTS}{number}"), random_value(*bytes));
+                let put = write(tally, Written::Put(number), client.put(key.as_bytes(), &value));
+                let (_, committed) = put.await.map_err(|it| (entry.line, it.into()))?;
+                record(
+                    group,
+                    if committed.receipt().is_some() {
+                        &[Kind::Write, Kind::Receipt]
+                    } else {
+                        &[Kind::Write]
+                    },
+                    due,
+                );
             }
             Work::Read(bytes) => {
-                client.get(&key_to_read(*bytes)).await?;
-                record(group, Kind::Read, due, None);
+                clients_of(group)[0]
+                    .get(&key_to_read(*bytes))
+                    .await
+                    .map_err(|it| (entry.line, it.into()))?;
+                record(group, &[Kind::Read], due);
             }
             Work::Calls(steps) => {
                 for (step, call) in steps.iter().enumerate() {
-                    let group = call.clients.unwrap_or(group);
+                    let (group, key) =
+                        (call.clients.unwrap_or(group), idempotency_key(number, step));
                     let (caller, json) = self.call(call).numbered(&clients_of(group)[0], number);
                     let caller = caller.with_remedy(|field| {
                         format!(
                             "give its step `by`, `wrap = [{field:?}]`, `about` and `sealed_for`"
                         )
                     });
-                    caller
-                        .call_json_once(self.application(), &idempotency_key(number, step), &json)
-                        .await?;
-                    let member = self.scenario.clients[group].member;
-                    record(group, Kind::Write, due, Some(Written::Call { number, step, member }));
+                    let written =
+                        Written::Call { number, step, member: self.scenario.clients[group].member };
+                    let called = write(
+                        tally,
+                        written,
+                        caller.call_json_once(self.application(), &key, &json),
+                    );
+                    called.await.map_err(|it| (call.line, it.into()))?;
+                    record(group, &[Kind::Write], due);
                     due = Instant::now();
                 }
             }
@@ -276,6 +308,18 @@ impl<'a> Traffic<'a> {
         };
         Call { application: self.application().to_owned(), json: json.clone(), secrets }
     }
+}
+
+/// Awaits a write, and tells the tally for how long.
+async fn write<T, E>(
+    tally: &RefCell<Tally>,
+    written: Written,
+    request: impl Future<Output = Result<T, E>>,
+) -> Result<T, E> {
+    tally.borrow_mut().begin_write(Instant::now());
+    let result = request.await;
+    tally.borrow_mut().end_write(Instant::now(), result.is_ok().then_some(written));
+    result
 }
 
 fn key_to_read(bytes: usize) -> Vec<u8> {
