@@ -7,6 +7,7 @@ use futures_util::stream::{FuturesUnordered, TryStreamExt as _};
 use std::cell::RefCell;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
+use tokio::task::unconstrained;
 
 use super::identities::IDENTITIES_MAX;
 use super::recorder::{Recorder, Window};
@@ -15,6 +16,9 @@ use crate::cli::keys::get::Level;
 
 /// The runtime's timers may be this late, which is as long as a request takes. A thread sleeps more exactly.
 const TIMER_SLACK: Duration = Duration::from_millis(2);
+
+/// The requests after which a loop lets other tasks run, in case that its requests end without waiting.
+const YIELD_EVERY: u64 = 1024;
 
 /// Loops of puts or reads, as the options of `conclave bench` describe them.
 #[derive(Clone, Copy, Debug, Default, Args)]
@@ -120,10 +124,14 @@ pub async fn repeat<E>(
     let loops = clients.into_iter().map(async |mut request| {
         while let Some(start) = next().await {
             request(start).await?;
+            if start.number % YIELD_EVERY == 0 {
+                tokio::task::yield_now().await;
+            }
         }
         Ok(())
     });
-    FuturesUnordered::from_iter(loops).try_collect().await
+    // The runtime would interrupt this one task after a few dozen requests, so that fewer of them could share a signature.
+    unconstrained(FuturesUnordered::from_iter(loops).try_collect()).await
 }
 
 async fn sleep_until(due: Instant) {

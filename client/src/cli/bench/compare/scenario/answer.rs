@@ -105,7 +105,7 @@ impl Results<'_> {
         format!("In {runs}, {faults}.\n{sentences}")
     }
 
-    /// Says for how long the processors were short while the faults were played.
+    /// Says for how long the processors were too busy while the faults were played.
     pub(super) fn busy_seconds(&self) -> String {
         let busy = self.runs.iter().map(|runs| {
             runs[0].busy_percent.iter().filter(|it| **it >= Some(BUSY_PERCENT)).count()
@@ -116,7 +116,7 @@ impl Results<'_> {
             limited
         } else {
             format!(
-                "\nIn the run with the faults, they were short for {limited}, which affects the plots over time."
+                "\nIn the run with the faults, they were too busy for {limited}, which affects the plots over time."
             )
         }
     }
