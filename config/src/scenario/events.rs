@@ -19,11 +19,11 @@ pub struct Event {
     pub second: u64,
     /// The member. `None` is the one that leads, or for a return, each that was struck as the leader.
     pub member: Option<usize>,
-    /// What happens.
+    /// The failure that begins or ends.
     pub fault: Fault,
 }
 
-/// What happens to a member.
+/// A failure of a member, or its end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// Its replica is killed.

@@ -20,7 +20,7 @@ use crate::cli::output::Failure;
 /// The most keys whose last value a client remembers.
 const SEEN_MAX: usize = 4096;
 
-/// What the loops send.
+/// The kind of requests that the loops send.
 pub(super) enum Requests {
     /// The puts or reads of the [`Loops`].
     Store,

@@ -17,7 +17,7 @@ use crate::cli::keys::get::Level;
 /// The runtime's timers may be this late, which is as long as a request takes. A thread sleeps more exactly.
 const TIMER_SLACK: Duration = Duration::from_millis(2);
 
-/// The requests after which a loop lets other tasks run, in case that its requests end without waiting.
+/// A loop lets other tasks run after so many requests, because requests that fail at once would never yield.
 const YIELD_EVERY: u64 = 1024;
 
 /// Loops of puts or reads, as the options of `conclave bench` describe them.

@@ -77,7 +77,7 @@ pub(super) struct Compare {
     out: Option<PathBuf>,
 }
 
-/// What all runs of one comparison share.
+/// The options and resources that all runs of one comparison share.
 struct Setting<'a> {
     bench: &'a Bench,
     sides: Vec<Side>,

@@ -8,7 +8,7 @@ use super::rows::{Row, header};
 use crate::cli::bench::runner::chart::{self, Chart, escape};
 use crate::cli::output::Table;
 
-/// What a comparison has found, in the order of the page.
+/// The findings of a comparison, in the order of the page.
 #[derive(Default, Serialize)]
 pub(super) struct Report {
     pub(super) title: String,
@@ -18,7 +18,7 @@ pub(super) struct Report {
     pub(super) plots: Vec<Plot>,
     /// The rows of the table.
     pub(super) summary: Vec<Row>,
-    /// What a reader must know to compare the figures with others.
+    /// The conditions of the measurement, which a reader needs to compare its figures with others.
     pub(super) conditions: Vec<String>,
     /// The runs that gave no figures, each with its reason.
     pub(super) missing: Vec<String>,

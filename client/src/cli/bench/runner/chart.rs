@@ -25,7 +25,7 @@ const BOTTOM: f64 = HEIGHT - 56.0;
 /// Lines between two axes, which fit themselves to the points.
 #[derive(Clone, Debug, Default)]
 pub struct Chart {
-    /// What it shows, for readers who cannot see it.
+    /// Its heading, which screen readers also speak.
     pub title: String,
     /// The labels of the axes: horizontal, and vertical.
     pub axes: [String; 2],

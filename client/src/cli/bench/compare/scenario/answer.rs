@@ -17,7 +17,7 @@ pub(super) struct Outcomes {
 }
 
 impl Results<'_> {
-    /// What a write costs at each site. `failed` has the requests that these times leave out.
+    /// Says how long a write takes at each site. `failed` has the requests that these times leave out.
     pub(super) fn cost(&self, writes: &[(usize, Row)], failed: &Row) -> String {
         self.by_side(|side, label| {
             let known = || writes.iter().filter(|(_, row)| row.medians[side].is_some());
@@ -46,7 +46,7 @@ impl Results<'_> {
         })
     }
 
-    /// The faults, and what became of each side's writes.
+    /// Lists the faults, and says how many writes each side lost and how long they paused.
     pub(super) fn losses(
         &self,
         Outcomes { acknowledged, lost, failed, pause }: &Outcomes,
