@@ -62,7 +62,7 @@ fn survives(attack: Attack, writes: u64, is_felt: impl Fn(&Cluster) -> bool) -> 
 
 /// For attacks whose messages are each valid, so that no correct replica counts them.
 fn has_lied(cluster: &Cluster) -> bool {
-    cluster.nodes[TRAITOR].log_text().contains("has begun to lie")
+    cluster.nodes[TRAITOR].log_text().contains(conclave_config::scenario::HAS_LIED)
 }
 
 /// Kills the traitor, and checks the other ledgers once a correct primary has served a write.

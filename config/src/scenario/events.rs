@@ -10,6 +10,9 @@ pub const LEADER: &str = "leader";
 /// The lie of a leader that confirms writes, and tells no other replica.
 pub const LIE_ALONE: &str = "alone";
 
+/// The words that a traitor logs with its first lie.
+pub const HAS_LIED: &str = "the traitor has begun to lie";
+
 const FAULTS: [&str; 4] = ["crashes", "cut_off", "lies", "returns"];
 
 /// Something that happens to a member.

@@ -6,7 +6,7 @@
 mod events;
 mod load;
 
-pub use events::{Event, Fault, LEADER, LIE_ALONE};
+pub use events::{Event, Fault, HAS_LIED, LEADER, LIE_ALONE};
 pub use load::{Application, CallStep, LoadEntry, Work};
 
 use crate::error::ConfigError;

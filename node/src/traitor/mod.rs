@@ -118,7 +118,7 @@ type Effects<E> = Vec<Effect<TraitorMessage<<E as Engine>::Message>>>;
 /// Logs the first lie. Some attacks leave no other trace by which a test or a scenario could tell that they took place.
 fn note_lie() {
     static FIRST: Once = Once::new();
-    FIRST.call_once(|| tracing::warn!("the traitor has begun to lie"));
+    FIRST.call_once(|| tracing::warn!("{}", conclave_config::scenario::HAS_LIED));
 }
 
 static TREASON: OnceLock<Treason> = OnceLock::new();

@@ -36,7 +36,7 @@ impl Results<'_> {
                 let [least, most] = [ratios.least, ratios.most].map(number);
                 let range =
                     if least == most { most } else { format!("between {least} and {most}") };
-                text += &format!(" That is {range} times as long as with {}.", self.labels[0]);
+                text += &format!(" That is {range} times as long as with {}.", self.sides[0].label);
             }
             if failed.medians[side] > Some(0.0) {
                 text +=
@@ -110,7 +110,7 @@ impl Results<'_> {
         let busy = self.runs.iter().map(|runs| {
             runs[0].busy_percent.iter().filter(|it| **it >= Some(BUSY_PERCENT)).count()
         });
-        let limited = busy.zip(&self.labels).filter(|(seconds, _)| *seconds > 0);
+        let limited = busy.zip(self.labels()).filter(|(seconds, _)| *seconds > 0);
         let limited = listed(limited.map(|(seconds, label)| format!("{seconds} s with {label}")));
         if limited.is_empty() {
             limited
@@ -137,7 +137,7 @@ impl Results<'_> {
 
     /// A line for each side, from its number and its label.
     fn by_side(&self, line: impl Fn(usize, &str) -> String) -> String {
-        Vec::from_iter(self.labels.iter().enumerate().map(|(side, label)| line(side, label)))
+        Vec::from_iter(self.sides.iter().enumerate().map(|(side, it)| line(side, &it.label)))
             .join("\n")
     }
 }

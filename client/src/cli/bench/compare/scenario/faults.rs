@@ -1,7 +1,7 @@
 //! The events that strike the members of a scenario.
 
 use conclave_config::ExitCode;
-use conclave_config::scenario::{Event, Fault, LIE_ALONE, Scenario};
+use conclave_config::scenario::{Event, Fault, HAS_LIED, LIE_ALONE, Scenario};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,9 +19,6 @@ use crate::cli::output::Failure;
 /// The time before an event from which the leader is looked for. One look takes a while if a replica is down.
 const LOOK_AHEAD: Duration = Duration::from_millis(900);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-
-/// The words that a traitor logs with its first lie.
-const HAS_LIED: &str = "the traitor has begun to lie";
 
 /// The state of the members in one run.
 pub(super) struct Faults<'a> {

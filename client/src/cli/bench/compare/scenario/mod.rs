@@ -48,7 +48,7 @@ pub(super) struct Consortium {
 #[derive(Clone, Debug, Default, Serialize)]
 struct Run {
     /// The load without faults. The first has the leader at the first member's site.
-    calm: Vec<Calm>,
+    fault_free: Vec<FaultFree>,
     /// The load during the events.
     seconds: Vec<Second>,
     /// How busy the processors were in each of those.
@@ -67,7 +67,7 @@ struct Run {
 
 /// The load without faults, with the leader at one site.
 #[derive(Clone, Debug, Default, Serialize)]
-struct Calm {
+struct FaultFree {
     /// `None` where the replicas propose in turn.
     leader_site: Option<usize>,
     #[serde(flatten)]
@@ -103,12 +103,7 @@ impl Consortium {
             runs[*index].push(self.run(setting, side, &mut missing).await?);
             setting.progress.inc(1);
         }
-        let results = Results {
-            scenario: &self.scenario,
-            sides: &setting.sides,
-            labels: setting.labels(),
-            runs: &runs,
-        };
+        let results = Results { scenario: &self.scenario, sides: &setting.sides, runs: &runs };
         let report = summary::report(&results, &setting.bench.loops);
         let sites = Vec::from_iter(self.scenario.sites.iter().map(|it| &it.name));
         Ok((
@@ -135,7 +130,7 @@ impl Consortium {
         let proxies = network::lay(scenario, &testnet, &traffic.homes)?;
         testnet.run().await?;
         traffic.install(&mut testnet.cluster).await?;
-        let mut calm = Vec::new();
+        let mut fault_free = Vec::new();
         for leader in self.leaders(side) {
             let leader_site = leader.map(|it| scenario.members[it].site);
             setting.show(
@@ -151,12 +146,12 @@ impl Consortium {
             testnet.cluster.give_lead(leader.unwrap_or(0)).await?;
             // A connected client keeps sending to the old leader for some seconds, so new ones take over.
             traffic.connect(&testnet).await?;
-            calm.push(Calm {
+            fault_free.push(FaultFree {
                 leader_site,
                 ..without_faults(setting, &testnet, &traffic, &proxies).await?
             });
         }
-        calm.rotate_right(1);
+        fault_free.rotate_right(1);
         setting.show(side, "the events");
         let mut faults = Faults::new(self, side, &proxies);
         faults.start_traitors(&mut testnet.cluster).await?;
@@ -180,7 +175,7 @@ impl Consortium {
             .await
             .map_err(|why| missing.push(format!("the lost writes of {}: {why}", side.label)))
             .ok();
-        Ok(Run { calm, busy_percent, struck: faults.struck, ..tally.into_run(lost) })
+        Ok(Run { fault_free, busy_percent, struck: faults.struck, ..tally.into_run(lost) })
     }
 
     /// The members that lead without faults: the first of each site, in the order in which the lead passes on, so the file's first
@@ -199,7 +194,7 @@ async fn without_faults(
     testnet: &Testnet,
     traffic: &Traffic<'_>,
     proxies: &Proxies,
-) -> Result<Calm, Failure> {
+) -> Result<FaultFree, Failure> {
     let window = setting.bench.loops.window();
     let tally = RefCell::new(Tally::new(window));
     let read = async |at: Instant| {
@@ -209,7 +204,7 @@ async fn without_faults(
     let ((), (before, first), (after, last)) =
         tokio::join!(traffic.run(&tally), read(window.start), read(window.end));
     let tally = tally.into_inner();
-    Ok(Calm {
+    Ok(FaultFree {
         leader_site: None,
         measured: Measurement::of(&tally.all, [before, after])?,
         latencies: tally.latencies(),

@@ -10,12 +10,15 @@ use super::Run;
 pub(super) struct Results<'a> {
     pub(super) scenario: &'a Scenario,
     pub(super) sides: &'a [Side],
-    pub(super) labels: Vec<String>,
     /// By side, and then by round.
     pub(super) runs: &'a [Vec<Run>],
 }
 
 impl Results<'_> {
+    pub(super) fn labels(&self) -> Vec<String> {
+        self.sides.iter().map(|it| it.label.clone()).collect()
+    }
+
     pub(super) fn site(&self, site: usize) -> &str {
         &self.scenario.sites[site].name
     }

@@ -8,13 +8,13 @@ use super::super::sides::survival;
 use super::answer::Outcomes;
 use super::results::Results;
 use super::tally::{Kind, Second};
-use super::{Calm, Run};
+use super::{FaultFree, Run};
 use crate::cli::bench::loops::Loops;
 use crate::cli::bench::recorder::Summary;
 use crate::cli::bench::runner::chart::{Chart, Line, Mark, bars};
 
 pub(super) fn report(results: &Results<'_>, loops: &Loops) -> Report {
-    let Results { scenario, sides, labels, runs } = results;
+    let Results { scenario, sides, runs } = results;
     let [writes, receipts, reads] = [Kind::Write, Kind::Receipt, Kind::Read]
         .map(|kind| results.by_site(kind, "p50", |it| it.p50_ms));
     // A median could hide a loss or a long pause.
@@ -39,13 +39,13 @@ pub(super) fn report(results: &Results<'_>, loops: &Loops) -> Report {
         pause: pause("longest pause ms".to_owned(), 0, end),
     };
     let failed = sum("failed requests without faults", |it| {
-        Some(it.calm.iter().map(|it| it.failed as f64).sum())
+        Some(it.fault_free.iter().map(|it| it.failed as f64).sum())
     });
     let busy = Row::new("% of the processors busy without faults", runs, |it| {
-        it.calm.iter().filter_map(|it| it.measured.busy_percent).reduce(f64::max)
+        it.fault_free.iter().filter_map(|it| it.measured.busy_percent).reduce(f64::max)
     });
-    let machine =
-        machine_limit(labels, &busy, "the figures without faults") + &results.busy_seconds();
+    let machine = machine_limit(&results.labels(), &busy, "the figures without faults")
+        + &results.busy_seconds();
     let answer =
         vec![results.cost(&writes, &failed), survival(sides), results.losses(&outcomes), machine];
     let (plots, tails) =
@@ -53,14 +53,15 @@ pub(super) fn report(results: &Results<'_>, loops: &Loops) -> Report {
     let mut summary =
         Vec::from_iter([writes, tails, receipts, reads].into_iter().flatten().map(|(_, row)| row));
     summary.push(Row::new("requests per second", runs, |it| {
-        Some(it.calm[0].measured.load.ops_per_second)
+        Some(it.fault_free[0].measured.load.ops_per_second)
     }));
     summary.extend([failed, outcomes.acknowledged, outcomes.lost, outcomes.failed, outcomes.pause]);
     summary.extend(pauses.chain([busy]));
     summary.push(Row::new("ms by which the proxies were late", runs, |it| {
-        Some(it.calm[0].proxies_late_ms)
+        Some(it.fault_free[0].proxies_late_ms)
     }));
-    summary.extend(Row::costs("request", runs, |it| it.calm[0].measured.per_operation.as_ref()));
+    summary
+        .extend(Row::costs("request", runs, |it| it.fault_free[0].measured.per_operation.as_ref()));
     Report {
         title: scenario.title.clone(),
         answer,
@@ -71,8 +72,8 @@ pub(super) fn report(results: &Results<'_>, loops: &Loops) -> Report {
     }
 }
 
-fn latency(calm: &Calm, site: usize, kind: Kind) -> Option<&Summary> {
-    Some(&calm.latencies.iter().find(|it| (it.site, it.kind) == (site, kind))?.summary)
+fn latency(fault_free: &FaultFree, site: usize, kind: Kind) -> Option<&Summary> {
+    Some(&fault_free.latencies.iter().find(|it| (it.site, it.kind) == (site, kind))?.summary)
 }
 
 impl Results<'_> {
@@ -89,14 +90,17 @@ impl Results<'_> {
                 format!("{kind:?}").to_lowercase(),
                 self.site(site)
             );
-            (site, Row::new(figure, self.runs, |it| latency(&it.calm[0], site, kind).map(value)))
+            (
+                site,
+                Row::new(figure, self.runs, |it| latency(&it.fault_free[0], site, kind).map(value)),
+            )
         });
         rows.filter(|(_, row)| row.has_figures()).collect()
     }
 
     fn plots(&self, writes: &[(usize, Row)]) -> Vec<Plot> {
         let lines = |mark: Mark, value: fn(&Second) -> f64| {
-            self.labels.iter().cloned().enumerate().zip(self.runs).map(move |(side, runs)| {
+            self.labels().into_iter().enumerate().zip(self.runs).map(move |(side, runs)| {
                 let points = (0..)
                     .zip(&runs[0].seconds)
                     .map(|(second, it)| (f64::from(second) + 0.5, value(it)));
@@ -145,22 +149,22 @@ impl Results<'_> {
                 &Chart { is_logarithmic: true, ..latency },
                 "A write counts in the second in which it was due. A gap means that none of them succeeded. Writes that were lost later count too.",
             ),
-            Plot { content: bars(&title, &self.labels, &groups), title, caption, is_wide: false },
+            Plot { content: bars(&title, &self.labels(), &groups), title, caption, is_wide: false },
             self.by_leader(writes),
         ]
     }
 
     fn by_leader(&self, writes: &[(usize, Row)]) -> Plot {
         let header = ["leader"].into_iter().chain(writes.iter().map(|(site, _)| self.site(*site)));
-        let rows = self.labels.iter().enumerate().flat_map(|(side, label)| {
-            self.runs[side][0].calm.iter().enumerate().map(move |(index, calm)| {
-                let leader = calm.leader_site.map_or_else(
+        let rows = self.labels().into_iter().enumerate().flat_map(|(side, label)| {
+            self.runs[side][0].fault_free.iter().enumerate().map(move |(index, fault_free)| {
+                let leader = fault_free.leader_site.map_or_else(
                     || "each in turn".to_owned(),
                     |site| format!("in {}", self.site(site)),
                 );
                 let cell = |site| {
                     Row::new("", self.runs, |it| {
-                        Some(latency(it.calm.get(index)?, site, Kind::Write)?.p50_ms)
+                        Some(latency(it.fault_free.get(index)?, site, Kind::Write)?.p50_ms)
                     })
                     .cell(side)
                 };
@@ -170,7 +174,7 @@ impl Results<'_> {
                     .collect()
             })
         });
-        let has_leaders = self.runs.iter().any(|runs| runs[0].calm.len() > 1);
+        let has_leaders = self.runs.iter().any(|runs| runs[0].fault_free.len() > 1);
         let content = has_leaders.then(|| table(&Vec::from_iter(header.map(str::to_owned)), rows));
         let caption = "The median in ms for the clients at each site, without faults.";
         Plot {
@@ -235,7 +239,7 @@ impl Results<'_> {
         if self.scenario.load.iter().any(|it| matches!(it.work, Work::Receipt(_))) {
             conditions.push("A put with a receipt also counts as a write. Protocols that survive no liar have no receipts.".to_owned());
         }
-        for (label, runs) in self.labels.iter().zip(self.runs) {
+        for (label, runs) in self.labels().iter().zip(self.runs) {
             let leaders = events
                 .iter()
                 .zip(&runs[0].struck)
