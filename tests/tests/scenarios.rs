@@ -129,6 +129,22 @@ fn the_answer_says_when_writes_never_resume_and_which_events_did_not_come_about(
 }
 
 #[test]
+fn a_write_waits_for_the_bandwidth_of_its_site_and_none_succeeds_while_a_majority_is_cut_off() {
+    let file = r#"seconds = 6
+sites = [{ name = "near" }, { name = "far", mbit_per_second = 2, round_trip_ms = { near = 2 } }]
+members = [{ name = "a", site = "near" }, { name = "b", site = "near" }, { name = "c", site = "near" }]
+clients = [{ member = "a", rate = 2 }, { member = "a", site = "far", rate = 1 }]
+load = [{ puts = 1, bytes = 50000 }]
+events = [{ second = 2, cut_off = "b" }, { second = 2, cut_off = "c" }]
+"#;
+    let report = compare("raft,paxos", file, &TempDir::new().unwrap()).succeeds().json();
+    // 50 kB take 200 ms at 2 Mbit/s, less what the link lets through in a burst.
+    assert!(row(&report, "p50 ms of a write in far").iter().all(|it| *it > 150.0), "{report}");
+    let answer = report["answer"][2].as_str().unwrap();
+    assert_eq!(answer.matches("and did not resume").count(), 2, "{answer}");
+}
+
+#[test]
 fn a_call_that_the_module_refuses_is_a_mistake_in_its_line() {
     let file =
         CONSORTIUM.replace("EVENTS", "").replace(r#"{"accept":["mill/"#, r#"{"accept":["mil/"#);
