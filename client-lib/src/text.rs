@@ -10,6 +10,7 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 pub use conclave_config::program::terminal::printable;
+pub use conclave_config::program::words::thousands;
 
 /// The base64 text of some bytes, padded (RFC 4648 §4).
 #[must_use]
@@ -180,20 +181,6 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
         .ok_or_else(|| format!("expected at most 366 days, found '{text}'"))
 }
 
-/// A count with thousands separated: `1,234,567`.
-#[must_use]
-pub fn thousands(number: u64) -> String {
-    let digits = number.to_string();
-    let mut text = String::with_capacity(digits.len() * 4 / 3);
-    for (index, digit) in digits.chars().enumerate() {
-        if index > 0 && (digits.len() - index).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -293,13 +280,6 @@ mod tests {
             ["5M", "", "s", "-1s", "10", "1.5", "367d", "1e9h", "1.2.3s", "99999999h", "nan"]
         {
             assert!(parse_duration(text).is_err(), "{text}");
-        }
-    }
-
-    #[test]
-    fn thousands_are_separated() {
-        for (number, text) in [(0, "0"), (999, "999"), (1000, "1,000"), (1_234_567, "1,234,567")] {
-            assert_eq!(thousands(number), text);
         }
     }
 

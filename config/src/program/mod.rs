@@ -13,3 +13,4 @@ pub mod streams;
 pub mod terminal;
 #[cfg(feature = "cli")]
 pub mod when;
+pub mod words;

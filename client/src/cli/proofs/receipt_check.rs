@@ -9,6 +9,7 @@ use clap::Args;
 use conclave_client_lib::Client;
 use conclave_client_lib::browse::{BrowseError, Browser, Comparison};
 use conclave_config::home::node_config::NodeConfig;
+use conclave_config::program::words::listed;
 use conclave_config::{ExitCode, genesis};
 use conclave_protocol::membership::{Genesis, Member};
 use conclave_protocol::receipt::{Demand, Facts};
@@ -116,10 +117,10 @@ async fn confirm(source: &OwnBlockSource<'_>, verified: &Verified<'_>) -> Result
             "your replica {replica} confirms this request and its result in block {height}"
         )),
         (None, _) => {
-            let signers = Vec::from_iter(verified.signers().map(|it| printable(&it.name())));
+            let signers = verified.signers().map(|it| printable(&it.name()));
             let why = format!(
                 "your replica has another block {height}\n{} signed this receipt, and must explain it",
-                listed(&signers)
+                listed(signers)
             );
             Err(Failure::new(ExitCode::Error, why))
         }
@@ -153,12 +154,4 @@ fn stored_hash(home: &Path, height: Sequence) -> Result<Value, Failure> {
         Failure::invalid(said.lines().last().unwrap_or_default().trim_start_matches("error: "))
     })?;
     Ok(block["hash"].clone())
-}
-
-/// `a, b and c`.
-fn listed(names: &[String]) -> String {
-    match names {
-        [first @ .., last] if !first.is_empty() => format!("{} and {last}", first.join(", ")),
-        _ => names.concat(),
-    }
 }

@@ -1,5 +1,6 @@
 //! The rows of a report's table. Its sentences quote them, so that one quantity has one figure.
 
+use conclave_config::program::words::listed;
 use serde::Serialize;
 
 use crate::cli::bench::runner::counters::PerOperation;
@@ -103,14 +104,6 @@ pub(super) fn machine_limit(sides: &[String], busy: &Row, figures: &str) -> Stri
             "The processors were {limited}. All replicas and clients share them here, so this machine, and not only the protocol, \
              limited {figures}."
         )
-    }
-}
-
-/// Joins items as in "a, b and c".
-pub(super) fn listed(items: impl IntoIterator<Item = String>) -> String {
-    match &Vec::from_iter(items)[..] {
-        [others @ .., last] if !others.is_empty() => format!("{} and {last}", others.join(", ")),
-        items => items.concat(),
     }
 }
 

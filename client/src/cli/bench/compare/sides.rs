@@ -1,11 +1,11 @@
 //! The protocols that are compared, and what each survives.
 
+use conclave_config::program::words::listed;
 use conclave_protocol::protocols::{EngineKind, Protocol};
 use conclave_protocol::quorum::Faults;
 use serde::Serialize;
 use std::str::FromStr;
 
-use super::rows::listed;
 use crate::cli::bench::runner::chart::SIDES;
 
 /// Two to six protocols, as `pbft,raft` names them. One may come twice, which shows the noise of a comparison.

@@ -1,12 +1,13 @@
 //! The report on the load of the command line.
 
+use conclave_config::program::words::listed;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 use super::Setting;
 use super::decision::{Decision, SIZES};
 use super::page::{Plot, Report};
-use super::rows::{Row, listed, machine_limit};
+use super::rows::{Row, machine_limit};
 use super::sides::survival;
 use super::turns::{Measured, Outage, Turn};
 use crate::cli::bench::loops::Loops;

@@ -1,9 +1,10 @@
 //! The sentences with which the report on a scenario begins. Each figure in them is a cell of the table.
 
+use conclave_config::program::words::listed;
 use conclave_config::scenario::Fault;
 use std::collections::BTreeSet;
 
-use super::super::rows::{BUSY_PERCENT, Row, listed};
+use super::super::rows::{BUSY_PERCENT, Row};
 use super::Run;
 use super::results::Results;
 use crate::cli::bench::runner::statistics::{Spread, number};

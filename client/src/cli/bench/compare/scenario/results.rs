@@ -1,8 +1,8 @@
 //! The runs of a scenario, and the words for its parts.
 
+use conclave_config::program::words::listed;
 use conclave_config::scenario::{Event, Fault, LIE_ALONE, Scenario};
 
-use super::super::rows::listed;
 use super::super::sides::Side;
 use super::Run;
 

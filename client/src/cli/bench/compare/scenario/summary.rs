@@ -1,9 +1,10 @@
 //! The report on a scenario.
 
+use conclave_config::program::words::listed;
 use conclave_config::scenario::{Fault, LIE_ALONE, Scenario, Work};
 
 use super::super::page::{Plot, Report, table};
-use super::super::rows::{Row, listed, machine_limit};
+use super::super::rows::{Row, machine_limit};
 use super::super::sides::survival;
 use super::answer::Outcomes;
 use super::results::Results;
