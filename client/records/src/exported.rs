@@ -6,7 +6,7 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 
-use crate::sheet::{BLOCK, DECRYPTED, INCOMPLETE};
+use conclave_sheet::{BLOCK, DECRYPTED, INCOMPLETE};
 
 /// Whether this is a whole row or line of an export. Importing it would replace a value by its rendering.
 #[must_use]

@@ -1,5 +1,6 @@
 //! Fits JSON to PostgreSQL's `jsonb`. A text that it refused would fail a whole transaction.
 
+use conclave_sheet::escapes::replace_escapes;
 use serde::de::IgnoredAny;
 use std::borrow::Cow;
 
@@ -9,9 +10,6 @@ const DEPTH_MAX: usize = 128;
 /// The most digits of a number, and its greatest exponent. PostgreSQL takes more, but it prints every zero, so that a small value
 /// could become too large to be read or dumped.
 const DIGITS_MAX: usize = 400;
-
-/// The bytes of an escape such as `\u00e9`.
-const ESCAPE_BYTES: usize = 6;
 
 /// Whether the text is JSON that `jsonb` holds.
 #[must_use]
@@ -74,32 +72,6 @@ pub fn repeats_a_name(json: &str) -> bool {
         }
     }
     false
-}
-
-/// JSON with U+FFFD for each half of a surrogate pair, since parsers refuse a whole object that has one in a name.
-#[must_use]
-pub fn without_lone_surrogates(json: &str) -> Cow<'_, str> {
-    if json.contains('\\') { replace_escapes(json.into(), |_| false) } else { json.into() }
-}
-
-/// Replaces each escape that is half of a surrogate pair, or that `is_refused`.
-fn replace_escapes(mut json: Cow<'_, str>, is_refused: fn(u16) -> bool) -> Cow<'_, str> {
-    let unit = |json: &str, at: usize| {
-        u16::from_str_radix(json.get(at..at + ESCAPE_BYTES)?.strip_prefix("\\u")?, 16).ok()
-    };
-    let mut at = 0;
-    while let Some(found) = json.as_bytes().iter().skip(at).position(|byte| *byte == b'\\') {
-        at += found;
-        at += match (unit(&json, at), unit(&json, at + ESCAPE_BYTES)) {
-            (Some(0xd800..0xdc00), Some(0xdc00..0xe000)) => 2 * ESCAPE_BYTES,
-            (Some(unit), _) if (0xd800..0xe000).contains(&unit) || is_refused(unit) => {
-                json.to_mut().replace_range(at..at + ESCAPE_BYTES, "\\ufffd");
-                ESCAPE_BYTES
-            }
-            _ => 2,
-        };
-    }
-    json
 }
 
 /// The length of the string, list or object at the start of valid JSON.

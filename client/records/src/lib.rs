@@ -1,5 +1,5 @@
 //! Reads the files of `conclave import`: CSV and JSON, in the encodings and dialects in which people save them. It also
-//! prepares values for spreadsheets and for PostgreSQL.
+//! prepares values for PostgreSQL.
 //!
 //! Start with [`open`]. It reads a file by the user's [`Options`], and its [`Records`] yield one [`ParsedRecord`] at a time.
 //!
@@ -17,7 +17,6 @@ mod record;
 mod records;
 mod rows;
 mod sample;
-pub mod sheet;
 mod syntax;
 
 pub use conclave_config::text::parse_encoding;

@@ -4,7 +4,7 @@ use conclave_client_lib::sealing::Wrapped;
 use conclave_client_lib::text::printable_start;
 use conclave_protocol::json_fields::of_object;
 use conclave_protocol::sealing::inputs::OPENED;
-use conclave_records::sheet::{self, ColumnChoice};
+use conclave_sheet::{self as sheet, ColumnChoice};
 use data_encoding::HEXLOWER;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};

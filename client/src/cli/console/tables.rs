@@ -156,7 +156,7 @@ async fn rows(State(site): State<Site>, Json(asked): Json<TableQuery>) -> Reply 
     while let Some(page) = lines.next(&mut past).await? {
         for line in page {
             if grid.len() == ROWS_SHOWN {
-                next = Some(line.entry.key);
+                next = Some(line.change.entry.key);
                 break;
             }
             let row =

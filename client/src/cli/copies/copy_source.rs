@@ -9,12 +9,12 @@ use conclave_crypto::Digest;
 use conclave_protocol::frames::page_wire::PageQuery;
 use conclave_protocol::kv::call::{Entry, KeyRange, Range, Revision};
 use conclave_protocol::sealing::inputs::{envelopes_in, has_opened};
-use conclave_records::jsonb::without_lone_surrogates;
+use conclave_sheet::Flaw;
+use conclave_sheet::escapes::without_lone_surrogates;
 use parking_lot::Mutex;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use super::flaw::Flaw;
 use super::provenance::{LastWrite, Provenance};
 use crate::cli::common::sealed_values;
 use crate::cli::output::Failure;

@@ -2,6 +2,5 @@
 
 pub(super) mod copy_source;
 pub(super) mod destination;
-pub(super) mod flaw;
 pub(super) mod provenance;
 pub(super) mod spool;

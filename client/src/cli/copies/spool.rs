@@ -6,7 +6,8 @@ use conclave_client_lib::text::thousands;
 use conclave_config::ExitCode;
 use conclave_protocol::kv::call::{CallError, Entry, LeaseId, Revision};
 use conclave_records::Layout;
-use conclave_records::sheet::{CELL_BYTES_MAX, COLUMNS_MAX, PRESENT, Sheet};
+use conclave_sheet::Flaw;
+use conclave_sheet::{CELL_BYTES_MAX, COLUMNS_MAX, PRESENT, Sheet};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -15,7 +16,6 @@ use std::io::{self, BufWriter, Seek as _, Write};
 use std::path::PathBuf;
 
 use super::copy_source::{CopySource, Decryption, Inputs};
-use super::flaw::Flaw;
 use super::provenance::LastWrite;
 use crate::cli::common::closed_prefixes::closed_prefixes;
 use crate::cli::common::{run_blocking, sealed_values};

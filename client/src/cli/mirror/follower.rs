@@ -8,6 +8,7 @@ use conclave_protocol::frames::page_wire::Tip;
 use conclave_protocol::kv::call::{Entry, EventKind, Revision};
 use conclave_protocol::sealing::inputs::envelopes_in;
 use conclave_records::jsonb;
+use conclave_sheet::Flaw;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -16,7 +17,6 @@ use super::error::Error;
 use super::row::Row;
 use super::table::{Table, TableProgress};
 use crate::cli::copies::copy_source::CopySource;
-use crate::cli::copies::flaw::Flaw;
 use crate::cli::copies::provenance::LastWrite;
 use crate::cli::import::meter::Meter;
 use crate::cli::output::{Failure, note, warn};
@@ -230,7 +230,7 @@ impl<'a> Follower<'a> {
 }
 
 fn has_envelope(value: &[u8]) -> bool {
-    let json = str::from_utf8(value).map(jsonb::without_lone_surrogates).unwrap_or_default();
+    let json = str::from_utf8(value).map(conclave_sheet::escapes::without_lone_surrogates).unwrap_or_default();
     is_marked(value) || !envelopes_in(json.as_bytes()).is_empty()
 }
 

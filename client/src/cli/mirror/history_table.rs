@@ -3,13 +3,13 @@
 use conclave_crypto::Digest;
 use conclave_protocol::past::ChangePlace;
 use conclave_protocol::types::{RequestPosition, Sequence};
+use conclave_sheet::Flaw;
 use tokio_postgres::types::ToSql;
 
 use super::claim::{SUFFIX, TableClaim};
 use super::error::Error;
 use super::row::{Row, as_text};
 use crate::cli::copies::copy_source::CopySource;
-use crate::cli::copies::flaw::Flaw;
 use crate::cli::past::ChangeLine;
 
 const LINK: &str = "conclave_history";
@@ -134,7 +134,7 @@ impl<'a> HistoryTable<'a> {
             &texts(|it| it.organization().map(str::to_owned)),
             &texts(|it| Some(it.origin.as_ref()?.signer.to_string())),
             &texts(|it| it.application().map(str::to_owned)),
-            &Vec::from_iter(lines.iter().map(ChangeLine::kind)),
+            &Vec::from_iter(lines.iter().map(|it| it.kind())),
             &Vec::from_iter(lines.iter().map(|it| as_text(&it.entry.key))),
             &Vec::from_iter(
                 lines.iter().map(|it| Some(&it.entry.key).filter(|it| as_text(it).is_none())),

@@ -3,10 +3,10 @@
 use conclave_client_lib::sealing::Protection;
 use conclave_protocol::kv::call::Entry;
 use conclave_records::jsonb;
+use conclave_sheet::Flaw;
 use std::borrow::Cow;
 
 use crate::cli::copies::copy_source::Inputs;
-use crate::cli::copies::flaw::Flaw;
 
 /// The columns of one key. JSON that had to change is also kept as text.
 pub(super) struct Row<'a> {

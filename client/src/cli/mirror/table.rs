@@ -3,6 +3,7 @@
 use conclave_crypto::{Digest, digest};
 use conclave_protocol::kv::call::Revision;
 use conclave_protocol::types::Sequence;
+use conclave_sheet::Flaw;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -12,7 +13,6 @@ use super::claim::{SUFFIX, TableClaim};
 use super::error::Error;
 use super::row::{Row, as_text};
 use crate::cli::copies::copy_source::{CopySource, Decryption};
-use crate::cli::copies::flaw::Flaw;
 
 /// The condition that a row's key is in the first parameter.
 const HAS_KEY: &str = "key_sha256 = ANY (ARRAY(SELECT sha256(k) FROM unnest($1::bytea[]) k))";

@@ -3,7 +3,7 @@
 use conclave_client_lib::text::thousands;
 use conclave_protocol::frames::past_wire::CHANGES_MAX;
 use conclave_protocol::past::Selection;
-use conclave_records::sheet::HISTORY;
+use conclave_sheet::HISTORY;
 use serde_json::{Value, json};
 
 use super::line::{ChangeLine, Opener};
@@ -94,7 +94,7 @@ pub(crate) async fn spooled(
             spool.push(
                 line.copied(),
                 lease,
-                || line.cells(&reader.zone).split_off(skipped),
+                || line.cells(|it| reader.zone.show(it)).split_off(skipped),
                 || line.fields(&reader.zone, is_row),
             )?;
         }

@@ -3,13 +3,12 @@
 use conclave_client_lib::sealing::Protection;
 use conclave_client_lib::text::cell;
 use conclave_client_lib::{Client, ClientError};
-use conclave_crypto::Digest;
 use conclave_crypto::envelope::Envelope;
-use conclave_protocol::applications::{EventHead, EventId, EventRecord};
-use conclave_protocol::kv::call::{Entry, PutLease};
-use conclave_protocol::past::{Change, ChangeCause, ChangeOrigin, ChangePlace};
-use conclave_protocol::wire;
+use conclave_protocol::kv::call::Entry;
+use conclave_protocol::past::{Change, ChangeCause};
+use conclave_sheet::DecodedChange;
 use serde_json::{Map, Value, json};
+use std::ops::Deref;
 
 use super::Zone;
 use crate::cli::common::sealed_values;
@@ -26,14 +25,16 @@ const DIGITS_SHOWN: usize = 12;
 
 /// A change with its value as far as that was decoded and decrypted.
 pub(crate) struct ChangeLine {
-    /// The key, the value, the version, which is 0 for a delete, and the lease that its put has named.
-    pub(crate) entry: Entry,
-    pub(crate) place: ChangePlace,
-    /// `None` for a row of a snapshot.
-    pub(crate) origin: Option<ChangeOrigin>,
-    /// The id and the kind of an event, whose data is the value.
-    pub(crate) event: Option<(EventId, String)>,
+    pub(crate) change: DecodedChange,
     pub(crate) inputs: Inputs,
+}
+
+impl Deref for ChangeLine {
+    type Target = DecodedChange;
+
+    fn deref(&self) -> &DecodedChange {
+        &self.change
+    }
 }
 
 /// Chooses the values that a reading decrypts.
@@ -54,8 +55,11 @@ impl ChangeLine {
         decodes_events: bool,
         opener: Opener<'_>,
     ) -> Result<Vec<Self>, ClientError> {
-        let mut lines = Vec::from_iter(changes.into_iter().map(|it| Self::new(it, decodes_events)));
-        let mut entries = Vec::from_iter(lines.iter_mut().map(|it| std::mem::take(&mut it.entry)));
+        let line =
+            |it| Self { change: DecodedChange::new(it, decodes_events), inputs: Inputs::default() };
+        let mut lines = Vec::from_iter(changes.into_iter().map(line));
+        let mut entries =
+            Vec::from_iter(lines.iter_mut().map(|it| std::mem::take(&mut it.change.entry)));
         let of_value = |protection| Inputs { protection, ..Inputs::default() };
         let inputs: Vec<_> = match opener {
             Opener::Nothing => {
@@ -73,28 +77,9 @@ impl ChangeLine {
             }
         };
         for ((line, entry), inputs) in lines.iter_mut().zip(entries).zip(inputs) {
-            (line.entry, line.inputs) = (entry, inputs);
+            (line.change.entry, line.inputs) = (entry, inputs);
         }
         Ok(lines)
-    }
-
-    fn new(Change { key, put, lease, place, origin, .. }: Change, decodes_events: bool) -> Self {
-        let (version, mut value) =
-            put.map_or((0, Vec::new()), |(version, value)| (version, value.into_vec()));
-        let mut event = None;
-        if decodes_events && origin.as_ref().is_some_and(|it| it.is_event) {
-            if let Some((id, record)) = EventRecord::decode(&value) {
-                (event, value) = (Some((id, record.kind)), record.data.into_bytes());
-            } else if let Ok(EventHead { forgotten, newest, .. }) =
-                wire::decode(&value, value.len())
-            {
-                value = format!("the newest event is {newest}, and {forgotten} are forgotten")
-                    .into_bytes();
-            }
-        }
-        let lease = if let PutLease::Attach(lease) = lease { Some(lease) } else { None };
-        let entry = Entry { key, value, version, lease, ..Entry::default() };
-        Self { entry, place, origin, event, inputs: Inputs::default() }
     }
 
     fn written(&self) -> LastWrite {
@@ -105,10 +90,6 @@ impl ChangeLine {
         }
     }
 
-    pub(crate) fn is_delete(&self) -> bool {
-        self.entry.version == 0
-    }
-
     /// The value as text shows it.
     pub(crate) fn visible(&self) -> &[u8] {
         sealed_values::visible(&self.entry.value, self.inputs.protection)
@@ -117,37 +98,6 @@ impl ChangeLine {
     pub(crate) fn copied(&self) -> Copied<'_> {
         let value = (!self.is_delete()).then_some(&self.entry.value[..]);
         Copied { key: &self.entry.key, value, inputs: &self.inputs }
-    }
-
-    pub(crate) fn organization(&self) -> Option<&str> {
-        self.origin.as_ref()?.organization.as_deref()
-    }
-
-    pub(crate) fn application(&self) -> Option<&str> {
-        if let ChangeCause::Call(application) = &self.origin.as_ref()?.cause {
-            Some(application)
-        } else {
-            None
-        }
-    }
-
-    pub(crate) fn proposal(&self) -> Option<Digest> {
-        let (ChangeCause::Deployment(proposal) | ChangeCause::Recovery(proposal)) =
-            self.origin.as_ref()?.cause
-        else {
-            return None;
-        };
-        Some(proposal)
-    }
-
-    /// `put`, `delete`, `expiry` or `recovery`.
-    pub(crate) fn kind(&self) -> &'static str {
-        match self.origin.as_ref().map(|it| &it.cause) {
-            Some(ChangeCause::Expiry) => "expiry",
-            Some(ChangeCause::Recovery(_)) => "recovery",
-            _ if self.is_delete() => "delete",
-            _ => "put",
-        }
     }
 
     /// The whole line as JSON, as a row of a state or as a change.
@@ -187,23 +137,6 @@ impl ChangeLine {
         fields.into()
     }
 
-    /// The cells of [`HISTORY`](conclave_records::sheet::HISTORY).
-    pub(crate) fn cells(&self, zone: &Zone) -> Vec<String> {
-        let origin = self.origin.as_ref();
-        let cells = [
-            Some(self.kind().to_owned()),
-            self.event.as_ref().map(|(_, kind)| kind.clone()),
-            (!self.is_delete()).then(|| self.entry.version.to_string()),
-            origin.map(|it| zone.show(it.time)),
-            self.organization().map(str::to_owned),
-            origin.map(|it| it.signer.to_string()),
-            self.application().map(str::to_owned),
-            Some(self.place.position.height.to_string()),
-            origin.map(|_| self.place.position.index.to_string()),
-        ];
-        cells.into_iter().map(Option::unwrap_or_default).collect()
-    }
-
     /// The titles of [`Self::table_row`].
     pub(crate) const TITLES: [&str; 9] = [
         "time",
@@ -220,7 +153,7 @@ impl ChangeLine {
     /// The line in a table, in which long texts are cut.
     pub(crate) fn table_row(&self, zone: &Zone) -> [String; 9] {
         let [kind, event, version, time, organization, client, application, block, index] =
-            self.cells(zone).try_into().expect("a history has nine last columns");
+            self.cells(|it| zone.show(it)).try_into().expect("a history has nine last columns");
         let short = |digits: String| digits.chars().take(DIGITS_SHOWN).collect::<String>();
         let author = self
             .proposal()

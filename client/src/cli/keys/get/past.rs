@@ -74,7 +74,7 @@ impl Get {
             }
         }
         // A script must not take an envelope for the value.
-        if let Some(ChangeLine { entry, .. }) = single
+        if let Some(line) = single
             .as_ref()
             .filter(|it| it.inputs.protection == Protection::Unreadable && !self.keys_only)
         {
@@ -82,13 +82,13 @@ impl Get {
             source
                 .ok_or_else(|| Failure::new(ExitCode::Error, why))?
                 .opener()
-                .open(&entry.key, &entry.value)
+                .open(&line.entry.key, &line.entry.value)
                 .await?;
         }
         let count = usize::try_from(lines.count).unwrap_or(usize::MAX);
         if let Some(path) = &self.out {
-            if let Some(ChangeLine { entry, inputs, .. }) = single {
-                write_value(path, entry.value, inputs.protection).await?;
+            if let Some(ChangeLine { change, inputs }) = single {
+                write_value(path, change.entry.value, inputs.protection).await?;
             }
             return Ok(count);
         }

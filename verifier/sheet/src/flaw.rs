@@ -2,17 +2,24 @@
 
 /// What a row lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Flaw {
+pub enum Flaw {
+    /// The value was not decrypted.
     SealedValue,
+    /// It begins like an object, but is not JSON.
     MalformedJson,
+    /// The copy cannot hold the plaintext of an input.
     UnfitInput,
+    /// A field was replaced or left out.
     ReplacedField,
+    /// A client has pasted an input outside its seal.
     PastedInput,
+    /// An input was not decrypted.
     SealedInput,
 }
 
 impl Flaw {
-    pub(crate) const ALL: [Self; 6] = [
+    /// All of them.
+    pub const ALL: [Self; 6] = [
         Self::SealedValue,
         Self::MalformedJson,
         Self::UnfitInput,
@@ -22,13 +29,13 @@ impl Flaw {
     ];
 
     /// The flaw of a value that is not JSON, if it was meant to be an object. A sum over a field would skip it.
-    pub(crate) fn of_text(value: &[u8]) -> Option<Self> {
+    pub fn of_text(value: &[u8]) -> Option<Self> {
         let value = value.strip_prefix("\u{feff}".as_bytes()).unwrap_or(value);
         value.trim_ascii_start().starts_with(b"{").then_some(Self::MalformedJson)
     }
 
     /// The words in the row.
-    pub(crate) fn mark(self) -> &'static str {
+    pub fn mark(self) -> &'static str {
         match self {
             Self::SealedValue => "sealed value",
             Self::MalformedJson => "malformed JSON",

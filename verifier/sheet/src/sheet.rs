@@ -1,7 +1,7 @@
 //! Lays out keys and values as a spreadsheet, in which the fields of JSON objects are columns.
 
-use conclave_client_lib::text::to_base64;
 use conclave_protocol::json_fields::{self, Lists};
+use data_encoding::BASE64;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
@@ -10,7 +10,7 @@ use std::fs::File;
 use std::io::{self, Seek as _, Write};
 use std::iter::repeat_n;
 
-use crate::jsonb::without_lone_surrogates;
+use crate::escapes::without_lone_surrogates;
 
 /// The most columns for fields. Without a limit, a writer could add any number of them.
 pub const COLUMNS_MAX: usize = 500;
@@ -25,10 +25,10 @@ const NAME_BYTES_MAX: usize = 256;
 const VALUE: &str = "value";
 
 /// The column that marks decrypted rows.
-pub(crate) const DECRYPTED: &str = "$decrypted";
+pub const DECRYPTED: &str = "$decrypted";
 
 /// The column that says why a row lacks something of its value.
-pub(crate) const INCOMPLETE: &str = "$incomplete";
+pub const INCOMPLETE: &str = "$incomplete";
 
 /// The last columns of an export of the present.
 pub const PRESENT: &[&str] = &["version", "revision"];
@@ -46,7 +46,8 @@ pub const HISTORY: &[&str] = &[
     "$index",
 ];
 
-pub(crate) const BLOCK: &str = "$block";
+/// The column of a change's block.
+pub const BLOCK: &str = "$block";
 
 /// An integer with a plus sign and more digits is taken for a telephone number.
 const SIGNED_DIGITS_MAX: usize = 6;
@@ -296,7 +297,7 @@ impl Sheet {
 /// Bytes as a cell shows them.
 #[must_use]
 pub fn text(bytes: &[u8]) -> String {
-    str::from_utf8(bytes).map_or_else(|_| format!("base64:{}", to_base64(bytes)), str::to_owned)
+    str::from_utf8(bytes).map_or_else(|_| format!("base64:{}", BASE64.encode(bytes)), str::to_owned)
 }
 
 /// The records that were written to a spool.
