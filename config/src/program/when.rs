@@ -8,10 +8,9 @@ use jiff::civil::{Date, DateTime};
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use std::fmt;
 
-const SPELLINGS: &str =
-    "write a day as 2026-12-31, a time as 2026-12-31T17:00, a block as block:N, or now";
+const SPELLINGS: &str = "write a month as 2026-12, a day as 2026-12-31, a time as 2026-12-31T17:00, a block as block:N, or now";
 
-/// A day, a time or a block. Each is a span that has a start and an end.
+/// A month, a day, a time or a block. Each is a span that has a start and an end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[doc(hidden)]
 pub enum When {
@@ -19,6 +18,8 @@ pub enum When {
     Now,
     /// The block at this height.
     Block(Sequence),
+    /// A month in the reader's zone, by its first day.
+    Month(Date),
     /// A day in the reader's zone.
     Day(Date),
     /// A time in the reader's zone.
@@ -54,7 +55,10 @@ impl When {
         let parsed = match text.split_once(['T', ' ']) {
             _ if text.contains('[') => return Err("name the time zone with --zone".to_owned()),
             Some(_) => text.parse().map(Self::Instant).or_else(|_| text.parse().map(Self::Local)),
-            None => text.parse().map(Self::Day),
+            None => text
+                .parse()
+                .map(Self::Day)
+                .or_else(|_| format!("{text}-01").parse().map(Self::Month)),
         };
         parsed.map_err(|_| respelled(&text).unwrap_or_else(|| SPELLINGS.to_owned()))
     }
@@ -67,6 +71,7 @@ impl When {
         Ok(match self {
             Self::Now => Moment::Now,
             Self::Block(height) => Moment::After(height),
+            Self::Month(first) => Self::Day(first.last_of_month()).end(zone)?,
             Self::Day(day) => {
                 Self::Day(day.tomorrow().map_err(|_| out_of_range(self))?).start(zone)?
             }
@@ -83,7 +88,7 @@ impl When {
         Ok(match self {
             Self::Now => Moment::Now,
             Self::Block(height) => Moment::After(height.minus(1)),
-            Self::Day(day) => {
+            Self::Month(day) | Self::Day(day) => {
                 // Where the clocks skip midnight, this is the first instant after the gap.
                 let start =
                     day.to_zoned_datetime(zone.0.clone()).map_err(|_| out_of_range(self))?;
@@ -100,6 +105,7 @@ impl fmt::Display for When {
         match self {
             Self::Now => f.write_str("now"),
             Self::Block(height) => write!(f, "block:{height}"),
+            Self::Month(first) => write!(f, "{:04}-{:02}", first.year(), first.month()),
             Self::Day(day) => day.fmt(f),
             Self::Local(time) => time.fmt(f),
             Self::Instant(time) => time.fmt(f),
@@ -229,9 +235,10 @@ mod tests {
     }
 
     #[test]
-    fn a_day_is_whole_in_its_zone_and_a_time_includes_its_millisecond() {
+    fn a_month_or_a_day_is_whole_in_its_zone_and_a_time_includes_its_millisecond() {
         for (text, zone, expected) in [
             ("2026-12-31", "UTC", "2026-12-31T00:00:00.000Z 2027-01-01T00:00:00.000Z"),
+            ("2028-02", "Europe/Berlin", "2028-01-31T23:00:00.000Z 2028-02-29T23:00:00.000Z"),
             (" 2026-03-29 ", "europe/berlin", "2026-03-28T23:00:00.000Z 2026-03-29T22:00:00.000Z"),
             (
                 "2018-11-04",
@@ -263,7 +270,8 @@ mod tests {
             ("2026-3-1", "UTC", "write the day as 2026-03-01"),
             ("2026-02-30", "UTC", "no such day"),
             ("20261231", "UTC", "a number could mean"),
-            ("2026-03", "UTC", SPELLINGS),
+            ("2026-13", "UTC", SPELLINGS),
+            ("03/2026", "UTC", SPELLINGS),
             ("2026-12-31T25:00", "UTC", SPELLINGS),
             ("2026-12-31+01:00", "UTC", SPELLINGS),
             ("2026-12-31T17:00[Asia/Tokyo]", "UTC", "--zone"),
