@@ -19,6 +19,7 @@ use conclave_crypto::quic::framing::{
     CloseCode, FRAME_HEADER, FrameAssembler, Hello, PROTOCOL_VERSION, Role, frame_header,
 };
 use conclave_crypto::quic::tls::SERVER_NAME;
+use conclave_crypto::versions::{Version, WireProtocol};
 use conclave_protocol::in_flight::{Transmission, Unacknowledged};
 use conclave_protocol::message::EpochEnd;
 use conclave_protocol::types::ReplicaId;
@@ -111,7 +112,7 @@ impl Down {
 #[derive(Debug)]
 pub(crate) enum Inbound {
     /// Frames can be sent, on a connection with this version and round-trip time.
-    Connected(ReplicaId, Duration),
+    Connected(ReplicaId, Version, Duration),
     /// The replica has accepted the hello.
     Accepted,
     /// The connection ended, or could not be made.
@@ -445,7 +446,8 @@ async fn serve(
     let replica = target.replica;
     let connected = || {
         *queue.lock() = SendQueueState { open: true, ..SendQueueState::default() };
-        inbound.report(Inbound::Connected(replica, connection.rtt().min(CONNECT_TIME)))
+        let version = WireProtocol::Client.version(&connection);
+        inbound.report(Inbound::Connected(replica, version, connection.rtt().min(CONNECT_TIME)))
     };
     // A replica that keeps refusing must not seem connected at each attempt.
     if is_first {

@@ -28,6 +28,8 @@ pub enum Capability {
     InForce,
     /// A client reads results that share a Merkle path.
     SharedPaths,
+    /// A replica signs the pages of an extract.
+    Extracts,
 }
 
 impl WireProtocol {
@@ -63,7 +65,7 @@ impl WireProtocol {
     const fn added(self) -> &'static [Capability] {
         match self {
             Self::Peer => &[],
-            Self::Client => &[Capability::InForce, Capability::SharedPaths],
+            Self::Client => &[Capability::InForce, Capability::SharedPaths, Capability::Extracts],
         }
     }
 
@@ -113,14 +115,16 @@ mod tests {
     fn each_version_keeps_its_name_and_its_capabilities() {
         let versions = WireProtocol::Peer.versions().chain(WireProtocol::Client.versions());
         let has = |it: Version| {
-            [Capability::InForce, Capability::SharedPaths].map(|one| it.supports(one))
+            [Capability::InForce, Capability::SharedPaths, Capability::Extracts]
+                .map(|one| it.supports(one))
         };
         let described = versions.map(|it| (it.to_string(), has(it)));
         let expected = [
-            ("conclave-peer/6", [false, false]),
-            ("conclave-client/15", [true, true]),
-            ("conclave-client/14", [true, false]),
-            ("conclave-client/13", [false, false]),
+            ("conclave-peer/6", [false, false, false]),
+            ("conclave-client/16", [true, true, true]),
+            ("conclave-client/15", [true, true, false]),
+            ("conclave-client/14", [true, false, false]),
+            ("conclave-client/13", [false, false, false]),
         ];
         assert_eq!(Vec::from_iter(described), expected.map(|(name, has)| (name.to_owned(), has)));
     }

@@ -9,7 +9,7 @@ use crate::text::printable_start;
 use conclave_client_core::browser_core::NoReply;
 use conclave_config::Attribution;
 use conclave_protocol::frames::browse_wire::{ITEMS_MAX, Query, Reply, Unavailable};
-use conclave_protocol::frames::past_wire;
+use conclave_protocol::frames::past_wire::{self, NoSignature};
 use conclave_protocol::membership::{ClientEntry, Member, Role};
 use conclave_protocol::message::SignedRequest;
 use conclave_protocol::outcome::Outcome;
@@ -221,6 +221,7 @@ pub(super) async fn ask_past(
         AnyReply::Past(past_wire::Reply::Indexing { through, is_paused }) => {
             Err(NoReply::Indexing(through, is_paused))
         }
+        AnyReply::Past(past_wire::Reply::Unsigned(why)) => Err(NoReply::Unsigned(why)),
         AnyReply::Past(reply) => Ok(reply),
         AnyReply::Browse(_) => Err(NoReply::unfitting()),
     };
@@ -245,9 +246,10 @@ async fn persist<T>(
             let command = Browse::Ask(replica.id, replica.key, query.clone(), reply);
             client.browse(command).await.map_err(|_| lost())?;
             match received.await.map_err(|_| lost())?.map(&read) {
-                Ok(Err(NoReply::Unavailable(Unavailable::Behind(_) | Unavailable::Busy)))
-                    if retries < RETRIES.0 =>
-                {
+                Ok(Err(
+                    NoReply::Unavailable(Unavailable::Behind(_) | Unavailable::Busy)
+                    | NoReply::Unsigned(NoSignature::OtherVoters),
+                )) if retries < RETRIES.0 => {
                     retries += 1;
                     sleep(RETRIES.1).await;
                 }
@@ -260,6 +262,7 @@ async fn persist<T>(
                 Err(NotAsked::Down(Down::Rejected { reason, cause })) => {
                     return Err(NoReply::Down(Some((reason, cause.is_foreign()))));
                 }
+                Err(NotAsked::TooOld) => return Err(NoReply::TooOld),
                 Err(NotAsked::Down(_)) => return Err(lost()),
             }
         }

@@ -24,6 +24,7 @@ mod block;
 mod children;
 mod endorsing;
 mod evidence;
+mod extracts;
 mod headers;
 mod history;
 mod moments;
@@ -39,6 +40,8 @@ pub use conclave_protocol::past::Moment;
 pub use conclave_protocol::past::{Page as PastPage, Selection};
 pub use conclave_protocol::types::RequestPosition;
 pub use endorsing::{Comparison, Endorsement};
+#[doc(hidden)]
+pub use extracts::{ExtractPart, Extraction};
 pub use history::{Change, EarlierLives, Gap, History, HistoryCursor, HistoryOptions};
 pub use moments::Located;
 pub use receipts::FetchedReceipt;
@@ -158,6 +161,8 @@ pub struct Browser {
     last_headers: Option<HeaderChain>,
     organizations: BTreeMap<ClientId, Option<(String, Mark)>>,
     suspects: Vec<Suspect>,
+    /// Whether the visit is for an extract, which neither observers nor archives can give.
+    needs_signatures: bool,
 }
 
 impl Browser {
@@ -194,6 +199,7 @@ impl Browser {
             last_headers: None,
             organizations,
             suspects: Vec::new(),
+            needs_signatures: false,
         })
     }
 

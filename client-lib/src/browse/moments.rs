@@ -5,6 +5,7 @@ use conclave_config::date;
 use conclave_protocol::frames::past_wire::{Query, Reply};
 use conclave_protocol::frames::read_wire::Consistency;
 use conclave_protocol::kv::Transaction;
+use conclave_protocol::message::BlockHeader;
 use conclave_protocol::past::Moment;
 use conclave_protocol::types::{Sequence, Timestamp};
 use conclave_protocol::version::ClusterVersion;
@@ -106,13 +107,20 @@ impl Browser {
         Err(self.past_unavailable(&format!("the block of {}", date(time))))
     }
 
-    /// The time of a block, as certain as a page of the past is; `None` for the height 0.
     async fn time_of(&mut self, height: Sequence) -> Result<Option<Timestamp>, BrowseError> {
+        Ok(self.certain_header(height).await?.map(|it| it.timestamp))
+    }
+
+    /// The header of a block, as certain as a page of the past is; `None` for the height 0.
+    pub(super) async fn certain_header(
+        &mut self,
+        height: Sequence,
+    ) -> Result<Option<BlockHeader>, BrowseError> {
         if height == Sequence(0) {
             return Ok(None);
         }
         match self.header(height).await {
-            Ok(found) if self.core.is_certain(&found) => Ok(Some(found.header.timestamp)),
+            Ok(found) if self.core.is_certain(&found) => Ok(Some(found.header)),
             Err(error @ (BrowseError::NoBlock { .. } | BrowseError::Client(_))) => Err(error),
             Ok(_) | Err(_) => Err(self.past_unavailable(&format!("block {height}"))),
         }

@@ -17,7 +17,7 @@ use super::{BrowseError, Browser, Mark};
 const FIRST_REPLY_TIME: Duration = Duration::from_secs(2);
 
 /// After one reply, the next may take as long again, and this much more.
-const FURTHER_REPLY_TIME: Duration = Duration::from_millis(400);
+pub(super) const FURTHER_REPLY_TIME: Duration = Duration::from_millis(400);
 
 impl Browser {
     /// The first page of a selection, with at most `limit` changes. [`Selection::rest`] goes on from it. Where replicas may lie,
@@ -54,7 +54,11 @@ impl Browser {
         if self.core.takes_one_word() { Mark::Reported } else { Mark::Agreed }
     }
 
-    async fn agreed_page(&mut self, selection: &Selection, limit: u32) -> Option<AgreedPage> {
+    pub(super) async fn agreed_page(
+        &mut self,
+        selection: &Selection,
+        limit: u32,
+    ) -> Option<AgreedPage> {
         let (members, needed) = (self.core.chain.members(), self.core.witnesses_needed());
         let mut unasked = self.voters();
         unasked.sort_by_key(|it| (!self.core.is_own(it), !members.contains(it)));
@@ -128,6 +132,11 @@ impl Browser {
             }
             (false, _) => self.core.reasons(),
         };
+        if self.needs_signatures {
+            return self.failure(format!(
+                "cannot make an extract, for which the voters need {what}: {reasons}"
+            ));
+        }
         let observer = if self.client.observes() {
             ""
         } else {

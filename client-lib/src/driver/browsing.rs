@@ -2,6 +2,7 @@
 //! reply and keeps the time.
 
 use conclave_crypto::PublicKey;
+use conclave_crypto::versions::Capability;
 use conclave_protocol::frames::browse_wire::{self, Frame};
 use conclave_protocol::frames::past_wire;
 use conclave_protocol::membership::Member;
@@ -42,6 +43,8 @@ pub(crate) enum NotAsked {
     Connecting,
     /// There is no connection.
     Down(Down),
+    /// The replica's release does not know the query.
+    TooOld,
 }
 
 /// The queries in flight, by the replica's key and token. Each has a caller that waits, or is removed with the next query.
@@ -77,6 +80,11 @@ impl Driver {
         let replica = self.replicas.get(&id).filter(|it| it.member.key == key).ok_or_else(left)?;
         if !self.core.connected().any(|it| it == id) {
             return Err(replica.down.clone().map_or(NotAsked::Connecting, NotAsked::Down));
+        }
+        if matches!(query, AnyQuery::Past(past_wire::Query::Signed(_)))
+            && !replica.version.supports(Capability::Extracts)
+        {
+            return Err(NotAsked::TooOld);
         }
         let token = self.take_token();
         let frame = match query {

@@ -6,7 +6,7 @@ use conclave_config::ConfigError;
 use conclave_config::dial::system_resolver;
 use conclave_crypto::quic::tls::{client_config, unpinned_client_config};
 use conclave_crypto::quic::transport_limits::TransportLimits;
-use conclave_crypto::versions::WireProtocol;
+use conclave_crypto::versions::{Version, WireProtocol};
 use conclave_protocol::frames::client_wire::StatusDetails;
 use conclave_protocol::in_flight::Transmission;
 use conclave_protocol::membership::Member;
@@ -27,6 +27,8 @@ pub(super) struct Replica {
     link_number: u64,
     /// The details that came with the last status.
     pub(super) details: Option<StatusDetails>,
+    /// The version of its last connection.
+    pub(super) version: Version,
     heard: Option<Instant>,
     /// The round-trip time of its handshake, while it is connected.
     round_trip: Option<Duration>,
@@ -61,7 +63,8 @@ impl Driver {
         let now = Instant::now();
         match event {
             Inbound::Accepted => replica.heard = Some(now),
-            Inbound::Connected(id, round_trip) => {
+            Inbound::Connected(id, version, round_trip) => {
+                replica.version = version;
                 debug!(replica = id.0, "connected");
                 (replica.details, replica.down, replica.round_trip) =
                     (None, None, Some(round_trip));
@@ -272,6 +275,7 @@ impl Driver {
             link,
             link_number,
             details: None,
+            version: WireProtocol::Client.oldest(),
             heard: None,
             round_trip: None,
             down: None,

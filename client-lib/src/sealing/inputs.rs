@@ -68,10 +68,7 @@ impl Client {
     }
 
     /// The opening of an envelope; `None` if this client cannot decrypt it.
-    pub(crate) async fn open_wrapped(
-        &self,
-        envelope: &Wrapped,
-    ) -> Result<Option<Opening>, ClientError> {
+    pub async fn open_wrapped(&self, envelope: &Wrapped) -> Result<Option<Opening>, ClientError> {
         let sealed = envelope.bytes().map(|bytes| (envelope.prefix.clone().into_bytes(), bytes));
         self.fetch_to_read(sealed.as_slice(), Instant::now()).await?;
         Ok(self.seal_state().keyring.read().open_wrapped(envelope))

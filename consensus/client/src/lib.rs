@@ -39,4 +39,5 @@ mod read_tally;
 mod read_voters;
 #[cfg(not(target_arch = "wasm32"))]
 pub mod secrets;
+pub mod signature_tally;
 pub mod watch;

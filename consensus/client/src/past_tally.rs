@@ -68,10 +68,7 @@ impl<'a> PastTally<'a> {
             are_enough(&witnesses).then_some((at, witnesses))
         })?;
         let (_, page) = self.heard.remove(at);
-        let dissenters = self.replicas_whose(|other| {
-            let shorter = if other.reaches(page.next.as_ref()) { &page } else { other };
-            !other.agrees_before(&page, shorter.next.as_ref())
-        });
+        let dissenters = self.replicas_whose(|other| !other.agrees_with(&page));
         Some(AgreedPage { page, witnesses, dissenters })
     }
 

@@ -41,3 +41,5 @@ pub const RECIPIENT: u8 = 18;
 pub(crate) const GENERATION: u8 = 19;
 /// An operator's order to its own replica to echo the survivors.
 pub const ECHO_SURVIVORS: u8 = 20;
+/// A voter's statement that a page of the past is complete. It is signed for epoch 0, and names the voters.
+pub const PAGE: u8 = 21;

@@ -144,10 +144,11 @@ impl PastThread {
         if self.clients.client(connection).is_none() {
             return Ok(());
         }
-        let mut served = self.server.serve(&query);
+        let votes = self.shared.members.has_vote() && !self.shared.rejoining();
+        let mut served = self.server.serve(&query, votes);
         if matches!(served, Ok((Reply::Indexing { .. }, _))) {
             let slice = self.index(WANTED_SLICE)?;
-            served = self.server.serve(&query);
+            served = self.server.serve(&query, votes);
             if let Ok((reply @ Reply::Indexing { .. }, _)) = &mut served {
                 let (through, is_paused) =
                     (self.server.index().through(), slice == Slice::DiskFull);
@@ -168,7 +169,8 @@ impl PastThread {
             .abuse_budget
             .spend(&client, Offence::Read { operations: 0, result: work_bytes });
         self.clients.reply(connection, Bytes::from(past_wire::encode(&Frame { token, body })));
-        let is_listing = matches!(query, Query::Page { selection: Selection::Rows { .. }, .. });
+        let is_listing = matches!(query, Query::Page { selection: Selection::Rows { .. }, .. })
+            || matches!(&query, Query::Signed(it) if it.scope.start.is_none());
         if is_listing && !self.storage.is_nearly_full() {
             self.listed = Some(Instant::now());
             self.server.index().write()?;

@@ -26,4 +26,46 @@ pub(super) const ALL: &[Mistake] = &[
         PAST,
         &[RunShape { pruning: Switch::Always, ..QUIET }],
     ),
+    mistake(
+        "extract-end-not-signed",
+        "a page's signature does not say whether another page follows",
+        PAST,
+        &[QUIET],
+    ),
+    mistake(
+        "extract-of-any-block",
+        "a voter signs an extract for a header that its ledger does not have",
+        PAST,
+        &[QUIET],
+    ),
+    mistake(
+        "extract-of-any-date",
+        "an extract's date need not lie between its blocks",
+        PAST,
+        &[QUIET],
+    ),
+    mistake(
+        "extract-rows-not-signed",
+        "a page's signature does not cover its rows",
+        PAST,
+        &[QUIET],
+    ),
+    mistake(
+        "extract-scope-not-signed",
+        "a page's signature covers neither the keys nor the time",
+        PAST,
+        &[QUIET],
+    ),
+    mistake(
+        "extract-start-not-signed",
+        "a page's signature does not say where the page begins",
+        PAST,
+        &[QUIET],
+    ),
+    mistake(
+        "extract-with-f-signers",
+        "a verifier accepts an extract that f voters have signed",
+        PAST,
+        &[QUIET],
+    ),
 ];

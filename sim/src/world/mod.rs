@@ -7,6 +7,7 @@
 pub(crate) mod adoption;
 pub(crate) mod browsing;
 pub mod collusion;
+mod extracts;
 pub(crate) mod lost_journals;
 mod members;
 pub(crate) mod past;

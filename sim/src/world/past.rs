@@ -1,8 +1,11 @@
 //! A reader of the past. It notes the store of a sound replica now and then, and later asks the replicas' real [`PastServer`]s for the
-//! rows of that height and for the changes between two such heights. A liar replies first, and leaves out a change.
+//! rows of that height and for the changes between two such heights. A liar replies first, and leaves out a change. The voters also
+//! sign each reading as an [extract](super::extracts).
 //!
 //! A reading takes no time, and has a generator and indexes of its own, so it changes no run.
 
+use super::extracts::{self, Signer};
+use crate::disk::LedgerDisk;
 use crate::engine::Simulated;
 use crate::fabric::Fabric;
 use crate::keys;
@@ -17,8 +20,8 @@ use conclave_ledger::storage::TableReader as _;
 use conclave_protocol::frames::past_wire::{Query, Reply};
 use conclave_protocol::kv::Row;
 use conclave_protocol::kv::call::KeyRange;
-use conclave_protocol::membership::Member;
-use conclave_protocol::past::{Change, ChangeCause, ChangePlace, Page, Selection};
+use conclave_protocol::membership::{Genesis, Member};
+use conclave_protocol::past::{Change, ChangeCause, ChangePlace, Edge, Page, Scope, Selection};
 use conclave_protocol::table::Table;
 use conclave_protocol::types::{ReplicaId, Sequence};
 use std::collections::BTreeMap;
@@ -73,7 +76,8 @@ impl PastReader {
         }
         let [noted, asked] = [(); 2].map(|()| sound[self.random.index(sound.len())]);
         self.note(noted);
-        if let Err(what) = self.compare(asked, &fabric.genesis.membership.members[0]) {
+        let compared = self.compare(asked, &fabric.genesis.membership.members[0]);
+        if let Err(what) = compared.and_then(|()| self.extract(asked, &sound, &fabric.genesis)) {
             fabric.checks.report(NAME, format!("r{}: {what}", asked.id), fabric.now);
         }
     }
@@ -99,14 +103,73 @@ impl PastReader {
         self.states.sort_by_key(|it| it.height);
     }
 
-    fn compare<E: Simulated>(&mut self, node: &Node<E>, member: &Member) -> Result<(), String> {
-        let Some(process) = &node.process else { return Ok(()) };
-        let index = Arc::clone(self.indexes.entry(node.id).or_default());
+    /// The server of a replica that runs, with a complete index.
+    fn server<E: Simulated>(
+        &mut self,
+        node: &Node<E>,
+    ) -> Option<PastServer<LedgerDisk, MemoryStorage>> {
+        let (process, index) =
+            (node.process.as_ref()?, Arc::clone(self.indexes.entry(node.id).or_default()));
         let mut server =
             PastServer::open(process.reader.clone(), index).expect("memory can be read");
         while server.index().step().expect("memory can be read") != IndexStep::None {
             server.index().write().expect("memory can be written");
         }
+        Some(server)
+    }
+
+    /// Has f+1 sound voters sign the rows of a noted state, or the changes up to it, as one replica knows the voters.
+    fn extract<E: Simulated>(
+        &mut self,
+        node: &Node<E>,
+        sound: &[&Node<E>],
+        genesis: &Genesis,
+    ) -> Result<(), String> {
+        if !genesis.faults().replicas_may_lie() || self.states.is_empty() {
+            return Ok(());
+        }
+        let noted = self.random.index(self.states.len());
+        let last = node
+            .linked_header(self.states[noted].height)
+            .filter(|it| it.hash() == self.states[noted].hash);
+        let (Some(last), Some(chain)) = (last, extracts::chain(genesis, &node.epoch_ends())) else {
+            return Ok(());
+        };
+        let after =
+            node.linked_header(last.height.next()).filter(|it| it.timestamp > last.timestamp);
+        let end = Edge { before: Some(last), date: after.map(|it| (it.timestamp, it)) };
+        let start = (self.random.below(2) == 0).then(Edge::default);
+        let scope =
+            Scope { key: Vec::new(), is_prefix: true, omits_bookkeeping: false, start, end };
+        let mut signers = Vec::new();
+        for member in chain.members().members() {
+            let votes = |it: &&&Node<E>| {
+                it.id == member.id.0 && it.process.as_ref().is_some_and(|it| !it.is_rejoining())
+            };
+            if signers.len() < chain.members().sizes().f_plus_one()
+                && let Some(server) = sound.iter().find(votes).and_then(|it| self.server(it))
+            {
+                signers.push(Signer { id: member.id, server });
+            }
+        }
+        let rows = &self.states[noted].rows;
+        let limit = 1
+            + rows.len() as u32 / 3
+            + self.random.below(100) as u32 * u32::from(scope.start.is_some());
+        let Some(changes) = extracts::check(genesis, &chain, (scope, limit), &mut signers)? else {
+            return Ok(());
+        };
+        let mut found = Rows::new();
+        changes.into_iter().for_each(|change| apply(&mut found, change));
+        if found == *rows {
+            Ok(())
+        } else {
+            Err("an extract does not lead to the state".to_owned())
+        }
+    }
+
+    fn compare<E: Simulated>(&mut self, node: &Node<E>, member: &Member) -> Result<(), String> {
+        let Some(mut server) = self.server(node) else { return Ok(()) };
         // After a restore from backups, a state may be of a history that has been given up.
         let has = |it: &&StoreAtBlock| {
             node.linked_header(it.height).is_some_and(|header| header.hash() == it.hash)
@@ -121,7 +184,7 @@ impl PastReader {
         let (keys, limit) = (KeyRange::prefix([]), 1 + self.random.below(400) as u32);
         let mut ask = |selection: &Selection, limit| {
             let (reply, _) = server
-                .serve(&Query::Page { selection: selection.clone(), limit })
+                .serve(&Query::Page { selection: selection.clone(), limit }, true)
                 .expect("memory can be read");
             server.index().write().expect("memory can be written");
             if let Reply::Page(page) = reply { Some(page) } else { None }

@@ -1,6 +1,7 @@
 //! The reasons for which a browser passes over a replica.
 
 use conclave_protocol::frames::browse_wire::Unavailable;
+use conclave_protocol::frames::past_wire::NoSignature;
 use conclave_protocol::types::Sequence;
 
 /// The reason why a replica gave no usable reply. Its text follows the words "replica N".
@@ -18,6 +19,12 @@ pub enum NoReply {
     /// Its index of the past ends at this block, and is paused or not.
     #[error("has indexed only {} blocks{}", .0, if *.1 { ", since its disk is nearly full" } else { " so far" })]
     Indexing(Sequence, bool),
+    /// It does not sign the page of an extract.
+    #[error(transparent)]
+    Unsigned(NoSignature),
+    /// Its release does not know the query.
+    #[error("runs a release before 0.9, which signs no extracts")]
+    TooOld,
     /// Its checkpoint is forged, or of members that are not proven yet.
     #[error("sent a checkpoint that cannot be verified")]
     Unproven,
@@ -36,6 +43,11 @@ impl NoReply {
     /// Whether it may help to ask this replica again a little later.
     #[must_use]
     pub fn may_pass(&self) -> bool {
-        !matches!(self, Self::Unavailable(Unavailable::Pruned(_) | Unavailable::Refused))
+        !matches!(
+            self,
+            Self::Unavailable(Unavailable::Pruned(_) | Unavailable::Refused)
+                | Self::Unsigned(NoSignature::FullBlock(_))
+                | Self::TooOld
+        )
     }
 }

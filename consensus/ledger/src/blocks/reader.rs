@@ -16,6 +16,7 @@ use conclave_protocol::membership::{Genesis, Member};
 use conclave_protocol::message::{
     Attestation, Batch, BlockHeader, Checkpoint, CheckpointCertificate, EpochEnd,
 };
+use conclave_protocol::past::PageStatement;
 use conclave_protocol::quorum::Faults;
 use conclave_protocol::request::unsigned;
 use conclave_protocol::table::{StorageError, Table};
@@ -176,6 +177,11 @@ impl<S: Storage> LedgerHandle<S> {
         let BlockHeader { epoch, height, .. } = *header;
         let value = Attestation { epoch, height, header: hash, replica: self.replica };
         (self.replica, Signed::sign(value, &self.key, &self.cluster).signature)
+    }
+
+    /// This replica's signature of a page of an extract, whose statement `of` makes for it.
+    pub fn sign_page(&self, of: impl FnOnce(ReplicaId) -> PageStatement) -> Signature {
+        Signed::sign(of(self.replica), &self.key, &self.cluster).signature
     }
 
     /// Whether this replica is among these members with the key that it has now.

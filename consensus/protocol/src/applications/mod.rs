@@ -5,12 +5,14 @@
 //! [`Deployments`] says which versions are in force.
 
 mod advice;
+mod bookkeeping;
 mod builds;
 mod deployments;
 mod events;
 mod message;
 
 pub use advice::{Advice, DryRun, Inquiry};
+pub use bookkeeping::{is_bookkeeping, omits_bookkeeping};
 pub use builds::{Build, Version};
 pub use deployments::{Deploy, DeployRun, Deployment, Deployments};
 pub use events::{BadEventId, EventHead, EventId, EventRecord, id_after};

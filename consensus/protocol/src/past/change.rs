@@ -1,5 +1,6 @@
 //! A change of a key, with its place, its author and its cause.
 
+use crate::applications::is_bookkeeping;
 use crate::governance::EventPrefixes;
 use crate::kv::call::PutLease;
 use crate::types::{ClientId, RequestPosition, Sequence, Timestamp};
@@ -62,6 +63,14 @@ pub enum ChangeCause {
     Expiry,
 }
 
+impl ChangeCause {
+    /// Whether an application's code has made the change.
+    #[must_use]
+    pub fn is_of_application(&self) -> bool {
+        matches!(self, Self::Call(_) | Self::Deployment(_))
+    }
+}
+
 impl ChangePlace {
     /// The place before all changes of this block.
     #[must_use]
@@ -75,6 +84,13 @@ impl Change {
     #[must_use]
     pub fn bytes(&self) -> usize {
         size_of::<Self>() + self.key.len() + self.put.as_ref().map_or(0, |(_, value)| value.len())
+    }
+
+    /// Whether an application has written it, and it [only helps to find other rows](is_bookkeeping).
+    #[must_use]
+    pub fn is_bookkeeping(&self) -> bool {
+        self.origin.as_ref().is_some_and(|it| it.cause.is_of_application())
+            && self.put.as_ref().is_some_and(|(_, value)| is_bookkeeping(&self.key, value))
     }
 
     /// Fills in what only the registry knows. It may be that of any later state: a client never changes its organization, and
@@ -92,8 +108,7 @@ impl Change {
             origin.organization = organization_of(&origin.signer)?;
         }
         // Before the prefix was closed, any writer could put an imitation there.
-        origin.is_event = matches!(origin.cause, ChangeCause::Call(_) | ChangeCause::Deployment(_))
-            && events.owner_of(&self.key).is_some();
+        origin.is_event = origin.cause.is_of_application() && events.owner_of(&self.key).is_some();
         Ok(())
     }
 }

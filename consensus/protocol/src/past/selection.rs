@@ -127,6 +127,22 @@ impl Page {
         self.next.as_ref().is_none_or(|next| end.is_some_and(|end| next >= end))
     }
 
+    /// Lets it end at `end`, if it reaches that far.
+    pub fn cut(&mut self, end: &Cursor) {
+        if self.reaches(Some(end)) {
+            self.changes.truncate(self.changes_before(Some(end)).count());
+            self.full_votes.truncate(self.votes_before(Some(end)).count());
+            self.next = Some(end.clone());
+        }
+    }
+
+    /// Whether it has the same as another page of its selection on the part that both cover.
+    #[must_use]
+    pub fn agrees_with(&self, other: &Self) -> bool {
+        let shorter = if self.reaches(other.next.as_ref()) { other } else { self };
+        self.agrees_before(other, shorter.next.as_ref())
+    }
+
     /// Whether it has nothing beyond its own end.
     #[must_use]
     pub fn is_within_its_end(&self) -> bool {

@@ -121,7 +121,7 @@ impl AnyReceipt {
         }
     }
 
-    fn excerpt(&self) -> Excerpt<'_> {
+    pub(super) fn excerpt(&self) -> Excerpt<'_> {
         match self {
             Self::Attested(it) => it.excerpt(),
             Self::Certified(it) => it.excerpt(),

@@ -4,6 +4,7 @@ use super::ReceiptError;
 use crate::membership::{Genesis, Member};
 use crate::quorum::Quorums;
 use conclave_crypto::keys::PublicKey;
+use std::collections::BTreeMap;
 use std::str::FromStr;
 
 /// The signers that a receipt needs. The default adds nothing to the usual checks.
@@ -96,6 +97,35 @@ impl Demand {
         }
         self.named.push(NamedSigner { name: name.to_owned(), keys });
         Ok(self)
+    }
+
+    /// The fewest of these voters that meet the demand and are at least f+1, in id order. The first ones are preferred.
+    ///
+    /// # Errors
+    /// If all of them together are not enough.
+    #[doc(hidden)]
+    pub fn choose(&self, voters: &[Member], sizes: Quorums) -> Result<Vec<Member>, DemandError> {
+        let needed = self.count.map_or(sizes.f_plus_one(), |SignerCount::Quorum| sizes.quorum());
+        let first_of = |named: &NamedSigner| voters.iter().find(|it| named.keys.contains(&it.key));
+        let mut chosen =
+            BTreeMap::from_iter(self.named.iter().filter_map(first_of).map(|it| (it.id, it)));
+        for voter in voters {
+            if chosen.len() < needed {
+                chosen.insert(voter.id, voter);
+            }
+        }
+        if chosen.len() < needed {
+            return Err(DemandError::TooFew { found: chosen.len(), needed });
+        }
+        self.check(voters, sizes).map(|()| chosen.into_values().cloned().collect())
+    }
+
+    /// Demands the signature of one of these keys, under this name.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn signed_by_any(mut self, name: &str, keys: &[PublicKey]) -> Self {
+        self.named.push(NamedSigner { name: name.to_owned(), keys: keys.to_vec() });
+        self
     }
 
     /// Checks the signatures of one statement. `sizes` are those of the voters that could have signed it.

@@ -18,7 +18,7 @@
 //! organization, and blocks that their members cannot attest any more; a [`ValueProof`] proves a key's value.
 //! Version 4 is either kind of receipt, with the numbers of its request as strings. [`AnyReceipt`] reads and verifies all of them.
 //! A [`Disclosure`] adds the plaintext of a sealed value to one of them, and an [`EndorsedReceipt`] the attestations of further
-//! replicas, for a verifier with a [`Demand`].
+//! replicas, for a verifier with a [`Demand`]. An [`extract`] proves all rows of a date, or all changes of a period.
 
 mod any;
 pub mod application_words;
@@ -29,6 +29,7 @@ pub mod description;
 mod disclosure;
 mod endorsed;
 mod error;
+pub mod extract;
 mod facts;
 mod input_disclosure;
 mod json;
@@ -200,7 +201,20 @@ fn members_up_to(
     epochs: &[EpochLink],
     signed: &BlockHeader,
 ) -> Result<EpochChain, ReceiptError> {
-    let (expected, found) = (genesis.cluster(), signed.cluster);
+    let is_spare =
+        |it: &&EpochLink| it.header.height >= signed.height || it.header.epoch >= signed.epoch;
+    let below = epochs.iter().take_while(|it| !is_spare(it)).count();
+    let chain = members_after(genesis, signed.cluster, &epochs[..below])?;
+    epochs.get(below).map_or(Ok(chain), |spare| Err(ReceiptError::SpareEpoch(spare.header.epoch)))
+}
+
+/// The members of each epoch, by the changes in a file that names this cluster.
+fn members_after(
+    genesis: &Genesis,
+    found: Digest,
+    epochs: &[EpochLink],
+) -> Result<EpochChain, ReceiptError> {
+    let expected = genesis.cluster();
     if expected != found {
         return Err(ReceiptError::Cluster { expected, found });
     }
@@ -208,8 +222,7 @@ fn members_up_to(
     let mut before = Sequence(0);
     for link in epochs {
         let (epoch, height) = (link.header.epoch, link.header.height);
-        let ordered = before < height && height < signed.height;
-        if !ordered || epoch >= signed.epoch {
+        if height <= before {
             return Err(ReceiptError::SpareEpoch(epoch));
         }
         let changed =

@@ -4,7 +4,7 @@ use super::ReceiptError;
 use crate::epoch_chain::EpochLink;
 use crate::membership::Genesis;
 use crate::message::{BlockHeader, Checkpoint};
-use conclave_crypto::mistake;
+use conclave_crypto::{Digest, mistake};
 
 /// All that a verified receipt says about the chain of blocks.
 pub(super) struct Excerpt<'a> {
@@ -60,6 +60,11 @@ impl<'a> Excerpt<'a> {
         if self.agrees_with(genesis, pin) { Ok(()) } else { Err(self.contradicts(pin)) }
     }
 
+    /// Whether a file that lists these changes of members knows those of all blocks here.
+    pub(super) fn has_members_of(&self, genesis: &Genesis, epochs: &[EpochLink]) -> bool {
+        self.headers.iter().all(|it| it.membership == membership_after(genesis, epochs, it))
+    }
+
     /// The last block of the members that signed, if it is among these changes.
     pub(super) fn signers_replaced_in<'b>(
         &self,
@@ -70,10 +75,8 @@ impl<'a> Excerpt<'a> {
 
     /// A receipt lists every change of members below its signed header, so it tells the members of each lower height,
     /// and a header of that height must name the same. Its own headers fit each other, so the nearest ones decide.
-    fn agrees_with(&self, genesis: &Genesis, other: &BlockHeader) -> bool {
-        let last_change = self.epochs.iter().rfind(|link| link.header.height <= other.height);
-        let members =
-            last_change.map_or_else(|| genesis.membership.digest(), |link| link.header.membership);
+    pub(super) fn agrees_with(&self, genesis: &Genesis, other: &BlockHeader) -> bool {
+        let members = membership_after(genesis, self.epochs, other);
         let has_its_changes =
             other.membership == members || mistake!("receipt-skips-pinned-changes");
         let above = self.headers.partition_point(|header| header.height < other.height);
@@ -86,6 +89,16 @@ impl<'a> Excerpt<'a> {
         let BlockHeader { height, epoch, .. } = *self.signed;
         ReceiptError::Pin { height, epoch, pinned: pin.height }
     }
+}
+
+/// The digest of the members after a block, by these changes.
+pub(super) fn membership_after(
+    genesis: &Genesis,
+    epochs: &[EpochLink],
+    block: &BlockHeader,
+) -> Digest {
+    let last_change = epochs.iter().rfind(|link| link.header.height <= block.height);
+    last_change.map_or_else(|| genesis.membership.digest(), |link| link.header.membership)
 }
 
 /// Whether two headers can be in one chain: it has one block at each height, its epochs and its time never go back,

@@ -1,5 +1,6 @@
 //! Replies to clients' queries about the past from a ledger, on any thread.
 
+mod signing;
 #[cfg(test)]
 mod tests;
 
@@ -10,7 +11,7 @@ use conclave_ledger::registry::stored_organization;
 use conclave_ledger::rows::read;
 use conclave_ledger::storage::Storage;
 use conclave_protocol::frames::browse_wire::{PAGE_BYTES_MAX, Unavailable};
-use conclave_protocol::frames::past_wire::{CHANGES_MAX, Query, Reply};
+use conclave_protocol::frames::past_wire::{CHANGES_MAX, NoSignature, Query, Reply};
 use conclave_protocol::governance::EventPrefixes;
 use conclave_protocol::kv::call::KeyRange;
 use conclave_protocol::past::{Change, ChangePlace, Cursor, Page, Selection};
@@ -41,6 +42,7 @@ pub struct PastServer<S, I = S> {
 enum PastQueryStop {
     Unavailable(Unavailable),
     Indexing(Sequence),
+    Unsigned(NoSignature),
     Storage(StorageError),
 }
 
@@ -73,16 +75,17 @@ impl<S: Storage, I: Storage> PastServer<S, I> {
     }
 
     /// The reply, and the work for it in bytes, which the caller charges to the client. If the disk has capacity, the caller then
-    /// calls [`Index::write`], which keeps what the query has read ahead.
+    /// calls [`Index::write`], which keeps what the query has read ahead. Only a replica that `votes`, and is not rejoining, signs.
     ///
     /// # Errors
     /// When a read fails.
-    pub fn serve(&mut self, query: &Query) -> Result<(Reply, usize), StorageError> {
+    pub fn serve(&mut self, query: &Query, votes: bool) -> Result<(Reply, usize), StorageError> {
         self.work_bytes = STEP_BYTES;
-        let mut reply = match self.reply(query) {
+        let mut reply = match self.reply(query, votes) {
             Ok(reply) => reply,
             Err(PastQueryStop::Unavailable(why)) => Reply::Unavailable(why),
             Err(PastQueryStop::Indexing(through)) => Reply::Indexing { through, is_paused: false },
+            Err(PastQueryStop::Unsigned(why)) => Reply::Unsigned(why),
             Err(PastQueryStop::Storage(error)) => return Err(error),
         };
         // This check comes last, so that it also covers a ledger that diverged while it was read.
@@ -93,12 +96,17 @@ impl<S: Storage, I: Storage> PastServer<S, I> {
         Ok((reply, self.work_bytes))
     }
 
-    fn reply(&mut self, query: &Query) -> Result<Reply, PastQueryStop> {
-        let (selection, limit) = match query {
-            Query::Before { time, later } => return self.before(*time, *later).map(Reply::Before),
-            Query::Page { selection, limit } => (selection, (*limit).clamp(1, CHANGES_MAX)),
-        };
-        let mut draft = PageDraft { page: Page::default(), bytes: 0, limit: limit as usize };
+    fn reply(&mut self, query: &Query, votes: bool) -> Result<Reply, PastQueryStop> {
+        match query {
+            Query::Page { selection, limit } => self.page(selection, *limit).map(Reply::Page),
+            Query::Before { time, later } => self.before(*time, *later).map(Reply::Before),
+            Query::Signed(query) => self.signed_page(query, votes),
+        }
+    }
+
+    fn page(&mut self, selection: &Selection, limit: u32) -> Result<Page, PastQueryStop> {
+        let limit = limit.clamp(1, CHANGES_MAX) as usize;
+        let mut draft = PageDraft { page: Page::default(), bytes: 0, limit };
         draft.page.next = match selection {
             Selection::Rows { keys, at } => self.rows(keys, *at, &mut draft)?,
             Selection::Period { keys, from, through } => {
@@ -107,7 +115,7 @@ impl<S: Storage, I: Storage> PastServer<S, I> {
         };
         self.work_bytes += draft.bytes;
         self.attribute(&mut draft.page.changes)?;
-        Ok(Reply::Page(draft.page))
+        Ok(draft.page)
     }
 
     /// Checks that the ledger has these blocks. Those below a gap do not count, since no checkpoint links to them.

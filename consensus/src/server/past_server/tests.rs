@@ -1,6 +1,7 @@
 //! Compares the server's pages with the states that the executor has held. Pages are small in these tests.
 
 use super::PastServer;
+use conclave_crypto::Digest;
 use conclave_ledger::fixture::counted;
 use conclave_ledger::fixture::counting::CountingStorage;
 use conclave_ledger::fixture::leasing::{Leasing, attaching};
@@ -9,14 +10,17 @@ use conclave_ledger::past::{IndexStep, Latest, changes_in};
 use conclave_ledger::storage::{Entry, Storage, TableReader as _};
 use conclave_protocol::fixture::ADMIN;
 use conclave_protocol::frames::browse_wire::Unavailable;
-use conclave_protocol::frames::past_wire::{Query, Reply};
+use conclave_protocol::frames::past_wire::{NoSignature, Query, Reply, SignedQuery};
 use conclave_protocol::governance::EventPrefixes;
 use conclave_protocol::kv::call::{
     Call, Delete, KeyRange, LeaseCall, LeaseId, Op, Put, PutLease, Range,
 };
 use conclave_protocol::kv::limits::BLOCK_ANSWER_BYTES_MAX;
 use conclave_protocol::kv::{Row, Transaction};
-use conclave_protocol::past::{Change, ChangeCause, ChangePlace, Page, Selection};
+use conclave_protocol::message::BlockHeader;
+use conclave_protocol::past::{
+    Change, ChangeCause, ChangePlace, Cursor, Edge, Page, Scope, Selection,
+};
 use conclave_protocol::table::Table;
 use conclave_protocol::types::{Sequence, Timestamp};
 use conclave_protocol::wire;
@@ -85,7 +89,7 @@ fn indexed<S: Storage>(mut server: Server<S>) -> Server<S> {
 }
 
 fn ask<S: Storage>(server: &mut Server<S>, selection: Selection, limit: u32) -> Reply {
-    let (reply, _) = server.serve(&Query::Page { selection, limit }).unwrap();
+    let (reply, _) = server.serve(&Query::Page { selection, limit }, true).unwrap();
     server.index().write().unwrap();
     reply
 }
@@ -334,7 +338,7 @@ fn a_time_lies_after_the_last_block_that_is_earlier() {
     let ledger = drawn(1);
     let (mut server, later) = (ledger.server(), ledger.cluster.ledger.height());
     let mut before =
-        |time| server.serve(&Query::Before { time: Timestamp(time), later }).unwrap().0;
+        |time| server.serve(&Query::Before { time: Timestamp(time), later }, true).unwrap().0;
     // Blocks 1 and 2 have the time 1, block 3 has 11, and block 4 has 21.
     for (time, height) in [(0, 0), (1, 0), (2, 2), (11, 2), (12, 3), (21, 3), (22, 4)] {
         assert_eq!(before(time), Reply::Before(Sequence(height)), "{time}");
@@ -359,5 +363,50 @@ fn only_an_application_writes_events() {
         (change.origin.as_mut().unwrap().cause, change.key) = (cause, key.into());
         change.attribute(&events, |_| Ok::<_, Infallible>(None)).unwrap();
         assert_eq!(change.origin.as_ref().unwrap().is_event, is_event, "{key}");
+    }
+}
+
+#[test]
+fn a_voter_signs_only_its_own_blocks_for_the_present_voters_and_up_to_the_end_that_is_asked() {
+    let ledger = drawn(1);
+    let (mut server, reader) = (ledger.server(), ledger.cluster.ledger.reader());
+    let header = |height| reader.header(Sequence(height)).unwrap().unwrap();
+    let end = Edge { before: Some(header(40)), date: None };
+    let scope = Scope {
+        key: Vec::new(),
+        is_prefix: true,
+        omits_bookkeeping: false,
+        start: Some(Edge::default()),
+        end,
+    };
+    let query =
+        SignedQuery { voters: header(40).membership, scope, start: None, end: None, limit: 9 };
+    let mut ask = |votes, change: &dyn Fn(&mut SignedQuery)| {
+        let mut query = Box::new(query.clone());
+        change(&mut query);
+        server.serve(&Query::Signed(query), votes).unwrap().0
+    };
+    let Reply::Signed(whole, _) = ask(true, &|_| ()) else { panic!("it signs") };
+    let end = Some(Cursor::Place(whole.changes[1].place));
+    let Reply::Signed(cut, _) = ask(true, &|it| it.end.clone_from(&end)) else {
+        panic!("it signs")
+    };
+    assert_eq!((&cut.changes[..], &cut.next), (&whole.changes[..1], &end));
+
+    let backdated = BlockHeader { timestamp: Timestamp(5), ..header(40) };
+    for (reply, why) in [
+        (ask(false, &|_| ()), NoSignature::NoVote),
+        (ask(true, &|it| it.voters = Digest::ZERO), NoSignature::OtherVoters),
+        (
+            ask(true, &|it| it.scope.end.before = Some(backdated.clone())),
+            NoSignature::OtherBlock(Sequence(40)),
+        ),
+        (
+            ask(true, &|it| it.scope.end.date = Some((Timestamp(5), header(41)))),
+            NoSignature::Malformed,
+        ),
+        (ask(true, &|it| (it.start, it.end) = (end.clone(), end.clone())), NoSignature::Malformed),
+    ] {
+        assert_eq!(reply, Reply::Unsigned(why));
     }
 }
