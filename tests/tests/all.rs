@@ -20,6 +20,7 @@ mod disputes;
 mod doctor;
 mod etcd;
 mod exports;
+mod extracts;
 mod fairness;
 mod following;
 mod frames;

@@ -177,6 +177,15 @@ fn what_the_voters_have_pruned_is_an_error_and_an_observer_or_an_archive_has_it(
             ""
         );
     }
+    for line in ["export t/", "history t/ --prefix --since $(cat between)"] {
+        let failed = sh(&cluster, &format!("client 1 {line} --proof x.extract")).exits(1);
+        assert!(
+            !failed
+                .says(&["cannot make an extract", "has pruned the blocks below"])
+                .stderr
+                .contains("--archive")
+        );
+    }
     let (_gateway, address) = crate::invoices::gateway(&cluster, 0, "127.0.0.1:0");
     let (status, body) = http::get(address, "/conclave/v1/keys?key=u/other").expect("a response");
     assert!(status == 200 && body.contains(r#""value":"1""#), "the present needs no block: {body}");

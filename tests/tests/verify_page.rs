@@ -167,6 +167,36 @@ fn compare_vectors(page: &Page, copies: usize) -> [usize; 2] {
 }
 
 #[test]
+fn an_auditor_adds_up_an_extract_and_saves_the_sheet_of_the_command() {
+    let Some(page) = Page::open() else { return };
+    let (folder, scratch) = (vectors("extracts"), tempfile::NamedTempFile::new().expect("a file"));
+    let read = |name: &str| fs::read(folder.join(name)).expect("a vector");
+    page.give("genesis", &folder.join("genesis.toml"));
+    page.0.run("void (URL.createObjectURL = file => (window.saved = file, ''), HTMLAnchorElement.prototype.click = () => {})");
+    let expected: Map<String, Value> =
+        serde_json::from_slice(&read("expected.json")).expect("an object");
+    let mut random = StdRng::seed_from_u64(1);
+    for (name, facts) in &expected {
+        let headline = page.give("receipt", &folder.join(name));
+        let verdict = facts["verdict"].as_str().expect("a text");
+        assert!(headline.contains(&verdict[1..]), "{headline}");
+        page.after("document.querySelector('#save').click()");
+        let sheet = String::from_utf8(read(&name.replace(".extract", ".csv"))).expect("a sheet");
+        assert_eq!(page.0.value("saved.text()").as_str(), sheet.strip_prefix('\u{feff}'), "{name}");
+        for _ in 0..4 {
+            fs::write(&scratch, altered(read(name), &mut random)).expect("our own file");
+            page.agrees("receipt", scratch.path(), &folder.join("genesis.toml"), &[]);
+        }
+    }
+    page.give("receipt", &folder.join("bid.extract"));
+    page.set("sum", "amount");
+    page.0.until_text("#record", "adds up to 2400. Rows counted: 3.");
+    page.0.until_text("#record", "Disclosed and proven: 2. Still sealed: 2.");
+    page.look("extract");
+    assert!(page.give("pin", &folder.join("late.json")).contains("the members have changed"));
+}
+
+#[test]
 fn the_page_agrees_with_the_command_on_demands() {
     let Some(page) = Page::open() else { return };
     let tokens: Map<String, Value> =

@@ -52,12 +52,13 @@ pub struct Route<'a> {
 }
 
 /// A response of these routes.
-#[derive(Debug)]
 pub struct OwnResponse {
     /// The HTTP status.
     pub status: StatusCode,
     /// The body.
     pub json: String,
+    /// The length and the parts of a file that is the body instead. It is not in memory.
+    pub file: Option<(u64, BoxStream<'static, Bytes>)>,
     /// The outcome for the log of writes.
     pub outcome: WriteOutcome,
     /// The method that the path takes, if the request had another one.
@@ -68,7 +69,7 @@ impl OwnResponse {
     /// A response to a request that has changed nothing.
     #[must_use]
     pub fn new(status: StatusCode, json: String) -> Self {
-        Self { status, json, outcome: WriteOutcome::Refused, allow: None }
+        Self { status, json, file: None, outcome: WriteOutcome::Refused, allow: None }
     }
 
     /// An error, with its cause as a word for programs and as a sentence for people.

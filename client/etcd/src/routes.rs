@@ -199,8 +199,13 @@ async fn serve_own(
 
 /// The response, and the gRPC code under which the metrics count its failure.
 fn own_response(
-    OwnResponse { status, json, allow, .. }: OwnResponse,
+    OwnResponse { status, json, file, allow, .. }: OwnResponse,
 ) -> (Response<Body>, Option<Code>) {
+    if let Some((length, parts)) = file {
+        let mut response = stream_response("application/octet-stream", parts);
+        response.headers_mut().insert(http::header::CONTENT_LENGTH, length.into());
+        return (response, None);
+    }
     // The text may have many megabytes, so it is not copied.
     let mut response = crate::body::text_response(status, "application/json", json + "\n");
     response.headers_mut().extend(allow.map(|method| (ALLOW, HeaderValue::from_static(method))));

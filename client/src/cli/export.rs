@@ -15,7 +15,7 @@ use crate::cli::copies::destination::Destination;
 use crate::cli::copies::spool::Spool;
 use crate::cli::import::meter::Meter;
 use crate::cli::output::{Failure, Format, note, print_json, warn};
-use crate::cli::past::{PastOptions, When, copy};
+use crate::cli::past::{PastOptions, ProofOptions, Span, When, copy};
 
 /// Arguments of `export`.
 #[derive(Debug, Args)]
@@ -23,22 +23,22 @@ pub(crate) struct Export {
     /// The beginning of the keys, such as invoices/inv/rows/
     prefix: OsString,
     /// The file to write; - is standard output
-    #[arg(long, value_name = "FILE")]
-    out: PathBuf,
+    #[arg(long, value_name = "FILE", required_unless_present = "proof")]
+    out: Option<PathBuf>,
     /// CSV is for spreadsheets, and JSON lines are exact [default: by the file's extension]
     #[arg(long, value_name = "LAYOUT")]
     layout: Option<Layout>,
     /// Reads this earlier revision
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "N", conflicts_with = "proof", value_parser = clap::value_parser!(u64).range(1..))]
     rev: Option<u64>,
-    /// Reads the keys as they were at the end of this day (2026-12-31), at this time (2026-12-31T17:00), after block:N, or now
+    /// Reads the keys as they were at the end of this month (2026-12) or day (2026-12-31), at this time (2026-12-31T17:00), after block:N, or now
     #[arg(long, value_name = "WHEN", conflicts_with = "rev", value_parser = When::parse)]
     at: Option<When>,
     /// Reads the past from this observer alone, and trusts its reply
     #[arg(long, value_name = "ID", requires = "at", conflicts_with = "archive")]
     observer: Option<u16>,
     /// Also writes the keys with a lease to JSON lines; `import` skips them
-    #[arg(long)]
+    #[arg(long, conflicts_with = "proof")]
     with_leased: bool,
     /// Writes a sheet even if the fields of several keys do not fit into its columns
     #[arg(long)]
@@ -47,12 +47,20 @@ pub(crate) struct Export {
     past: PastOptions,
     #[command(flatten)]
     decryption: Decryption,
+    #[command(flatten)]
+    proof: ProofOptions,
 }
 
 impl Export {
     pub(crate) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
+        let Some(out) = &self.out else {
+            let time =
+                (Span::At(self.at.unwrap_or(When::Now)), self.past.zone_of_extract(self.observer)?);
+            let prefix = self.prefix.as_encoded_bytes().to_vec();
+            return self.proof.run(common, (prefix, true), time, &self.decryption).await;
+        };
         let mut destination =
-            Destination::new(&self.out, self.layout)?.allowing_incomplete(self.accept_incomplete);
+            Destination::new(out, self.layout)?.allowing_incomplete(self.accept_incomplete);
         destination.options.with_leased = self.with_leased;
         let (summary, when) = match self.past.needing(self.at)? {
             Some(at) => self.past_state(common, &destination, at).await?,

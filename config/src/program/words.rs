@@ -14,6 +14,12 @@ pub fn thousands(number: u64) -> String {
     text
 }
 
+/// Each remark with its count, unless that is 0.
+pub fn counted_remarks(remarks: impl IntoIterator<Item = (String, u64)>) -> Vec<String> {
+    let remarks = remarks.into_iter().filter(|(_, count)| *count > 0);
+    remarks.map(|(what, count)| format!("{what}: {}", thousands(count))).collect()
+}
+
 /// Joins items as in "a, b and c".
 pub fn listed(items: impl IntoIterator<Item = String>) -> String {
     match &Vec::from_iter(items)[..] {

@@ -79,6 +79,7 @@ pub fn targets() -> Vec<FuzzTarget> {
         receipts(&maker),
         super::proofs::receipts(),
         super::proofs::rows(),
+        super::past::extracts(),
         super::tokens::target(&maker),
         evidence(&maker),
         transfer(),

@@ -202,6 +202,12 @@ fn a_table_is_a_grid_whose_download_is_the_export() {
         .conclave(0, &["export", "invoices/inv/rows/", "--layout", "csv", "--out", "-"])
         .succeeds();
     assert_eq!(browser.value("saved.text()").as_str(), exported.stdout.strip_prefix('\u{feff}'));
+    browser.click(".tabled .extract");
+    browser.until_text(
+        ".tabled",
+        "It is proven that the ledger had exactly 130 rows under the prefix",
+    );
+    assert_eq!(browser.value("saved.slice(0, 16).text()"), "conclave extract");
 
     let before = cluster.height();
     cluster.conclave(1, &["call", "invoices", r#"{"accept":["acme/130"]}"#]).succeeds();

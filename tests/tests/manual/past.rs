@@ -36,6 +36,12 @@ fn an_accountant_gets_the_year_end_and_the_month_and_undoes_a_delete() {
     let dates = [("2026-12-31", "now"), ("2026-03-31", "now"), ("2026-04-01", "2999-01-01")];
     follow(&cluster, "", "What was true on 31 December?", &dates);
     follow(&cluster, "", "Who changed what in March?", &dates);
+    let with_genesis = [
+        ("2026-12", "now"),
+        ("--until 2026-03", "--until now"),
+        ("genesis.toml", "net/genesis.toml"),
+    ];
+    follow(&cluster, "", "Give an auditor the whole month", &with_genesis);
     follow(
         &cluster,
         &format!("DATABASE='{}'", postgres.url()),

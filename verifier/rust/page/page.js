@@ -18,7 +18,7 @@ let compiled;
 let checks = 0;
 
 /** Checks everything again. The old verdict goes first, and only the newest check draws its own. */
-async function update() {
+async function update(saves = false) {
   const own = ++checks;
   const isNewest = () => own === checks;
   // Typing would otherwise make the page jump, since the record is emptied for each character.
@@ -26,24 +26,24 @@ async function update() {
   record.style.minHeight = `${record.offsetHeight}px`;
   draw({ state: record.hidden ? "empty" : "checking", headline: [[], ["Checking…"], []] });
   form.setAttribute("aria-busy", "true");
-  const report = await verify(isNewest).catch(unchecked);
+  const report = await verify(isNewest, saves).catch(unchecked);
   if (!isNewest()) return;
   draw(report.state === "empty" ? { ...report, headline: WELCOME } : report);
   record.style.minHeight = "";
   form.setAttribute("aria-busy", "false");
 }
 
-async function verify(isNewest) {
+async function verify(isNewest, saves) {
   compiled ??= compile();
   /** @type {any} */
-  const { memory, buffer, append, check } = (await WebAssembly.instantiate(await compiled)).exports;
+  const { memory, buffer, append, check, sheet } = (await WebAssembly.instantiate(await compiled)).exports;
   const view = length => {
     // The call may grow the memory, so it comes first.
     const address = buffer(length) >>> 0;
     return new Uint8Array(memory.buffer, address, length);
   };
   const pass = bytes => view(bytes.length).set(bytes);
-  const fields = { ...Object.fromEntries(new FormData(form)), now_ms: Date.now() };
+  const fields = { ...Object.fromEntries(new FormData(form)), saves, now_ms: Date.now() };
   for (const [kind, file] of [...files]) {
     fields[kind] = file.name || kind;
     for (let at = 0; at < file.size; at += PART_BYTES) {
@@ -53,7 +53,17 @@ async function verify(isNewest) {
     }
   }
   pass(new TextEncoder().encode(JSON.stringify(fields)));
-  return JSON.parse(new TextDecoder().decode(view(check())));
+  const report = JSON.parse(new TextDecoder().decode(view(check())));
+  const csv = view(sheet());
+  if (csv.length > 0) download(`${fields["receipt"].replace(/\.extract$/i, "")}.csv`, new Blob([csv], { type: "text/csv" }));
+  return report;
+}
+
+function download(name, content) {
+  const link = Object.assign(element("a", ""), { href: URL.createObjectURL(content), download: name });
+  link.click();
+  // The browser may read the content a little later.
+  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
 }
 
 async function compile() {
@@ -74,7 +84,7 @@ function unchecked(error) {
   };
 }
 
-function draw({ state, headline, fingerprint = null, is_compared = false, sections = [], account = "", signers = [], limits = [] }) {
+function draw({ state, headline, fingerprint = null, is_compared = false, sections = [], account = "", signers = [], limits = [], has_rows = false }) {
   const lines = list => list.map(line => element("div", "", ...line.map(span)));
   document.body.dataset.state = state;
   document.body.classList.toggle("compared", is_compared);
@@ -89,6 +99,7 @@ function draw({ state, headline, fingerprint = null, is_compared = false, sectio
   if (find("#fingerprint").textContent !== fingerprint) find("#telling").open = false;
   find("#fingerprint").textContent = fingerprint;
   find("#telling").hidden = !fingerprint;
+  find("#rows").hidden = !has_rows;
   find("#record").hidden = state === "empty";
   for (const part of all("[data-proven]")) part.hidden = state !== "proven" && state !== "refusal";
 }
@@ -140,13 +151,14 @@ addEventListener("drop", event => {
   event.preventDefault();
   const dropped = [...event.dataTransfer.files];
   const aimed = dropped.length === 1 && all(".file").find(zone => event.composedPath().includes(zone))?.dataset.file;
-  for (const file of dropped) choose(aimed || (/\.toml\b/i.test(file.name) ? "genesis" : /\.json\b/i.test(file.name) ? "receipt" : "document"), file);
+  for (const file of dropped) choose(aimed || (/\.toml\b/i.test(file.name) ? "genesis" : /\.(json|extract)\b/i.test(file.name) ? "receipt" : "document"), file);
 });
 
 // Paper has nothing to click on.
 addEventListener("beforeprint", () => { find("#record details").open = true; });
-form.addEventListener("input", update);
+form.addEventListener("input", () => update());
 form.addEventListener("submit", event => event.preventDefault());
+find("#save").onclick = () => update(true);
 find("#print").onclick = () => print();
 find("#again").onclick = () => {
   form.reset();

@@ -5,11 +5,13 @@ use conclave_config::{Attribution, date};
 use conclave_crypto::Digest;
 use conclave_protocol::membership::{Genesis, Member};
 use conclave_protocol::receipt::description::Account;
+use conclave_protocol::receipt::extract::FORMAT_PREFIX;
 use conclave_protocol::receipt::{
     AnyReceipt, Demand, DemandError, EndorsedReceipt, Facts, RECEIPT_BYTES_MAX, ReceiptError,
     RequestFacts, SignerCount, ValueFacts,
 };
 use conclave_protocol::types::{Epoch, Sequence, Timestamp};
+use std::collections::BTreeSet;
 
 use crate::verdict::Verdict;
 
@@ -100,6 +102,19 @@ impl<'a> Place<'a> {
     }
 }
 
+/// The organizations that have signed, and words for the other signers. Only the genesis proves a name, so later keys are counted.
+pub fn named_signers<'a>(
+    signers: impl Iterator<Item = Attribution<'a>>,
+) -> (BTreeSet<&'a str>, Option<String>) {
+    let (founders, later): (Vec<_>, Vec<_>) = signers.partition(Attribution::is_in_genesis);
+    let later = match later.len() {
+        0 => None,
+        1 => Some("one key that the members admitted later".to_owned()),
+        count => Some(format!("{count} keys that the members admitted later")),
+    };
+    (founders.iter().map(Attribution::organization).collect(), later)
+}
+
 /// The demand for so many signers, and for those with these names.
 pub fn demand(
     count: Option<SignerCount>,
@@ -123,6 +138,9 @@ pub fn require_proofs(genesis: &Genesis, what: &str) -> Result<(), String> {
 
 /// The text of a file, or why it cannot be a receipt.
 pub fn text_of(bytes: &[u8]) -> Result<String, String> {
+    if bytes.starts_with(FORMAT_PREFIX) {
+        return Err("it is an extract, and a receipt is needed here".to_owned());
+    }
     if bytes.len() > RECEIPT_BYTES_MAX {
         return Err(
             ReceiptError::Text(format!("longer than {RECEIPT_BYTES_MAX} bytes")).to_string()

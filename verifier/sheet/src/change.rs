@@ -28,17 +28,8 @@ impl DecodedChange {
     ) -> Self {
         let (version, mut value) =
             put.map_or((0, Vec::new()), |(version, value)| (version, value.into_vec()));
-        let mut event = None;
-        if decodes_events && origin.as_ref().is_some_and(|it| it.is_event) {
-            if let Some((id, record)) = EventRecord::decode(&value) {
-                (event, value) = (Some((id, record.kind)), record.data.into_bytes());
-            } else if let Ok(EventHead { forgotten, newest, .. }) =
-                wire::decode(&value, value.len())
-            {
-                value = format!("the newest event is {newest}, and {forgotten} are forgotten")
-                    .into_bytes();
-            }
-        }
+        let is_event = decodes_events && origin.as_ref().is_some_and(|it| it.is_event);
+        let event = is_event.then(|| decode_event(&mut value)).flatten();
         let lease = if let PutLease::Attach(lease) = lease { Some(lease) } else { None };
         let entry = Entry { key, value, version, lease, ..Entry::default() };
         Self { entry, place, origin, event }
@@ -99,4 +90,17 @@ impl DecodedChange {
         ];
         cells.into_iter().map(Option::unwrap_or_default).collect()
     }
+}
+
+/// Replaces the value of an event's row by its data, and returns its id and its kind. The head of the events becomes a sentence.
+pub fn decode_event(value: &mut Vec<u8>) -> Option<(EventId, String)> {
+    if let Some((id, record)) = EventRecord::decode(value) {
+        *value = record.data.into_bytes();
+        return Some((id, record.kind));
+    }
+    if let Ok(EventHead { forgotten, newest, .. }) = wire::decode(value, value.len()) {
+        *value =
+            format!("the newest event is {newest}, and {forgotten} are forgotten").into_bytes();
+    }
+    None
 }

@@ -1,5 +1,10 @@
 //! The reasons why a copy lacks something of a value.
 
+use serde::de::IgnoredAny;
+
+/// The text in place of a value that stays sealed.
+pub const HIDDEN: &str = "(sealed)";
+
 /// What a row lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Flaw {
@@ -32,6 +37,13 @@ impl Flaw {
     pub fn of_text(value: &[u8]) -> Option<Self> {
         let value = value.strip_prefix("\u{feff}".as_bytes()).unwrap_or(value);
         value.trim_ascii_start().starts_with(b"{").then_some(Self::MalformedJson)
+    }
+
+    /// As [`Self::of_text`], for a value that may be JSON.
+    pub fn of_value(value: &[u8]) -> Option<Self> {
+        let is_json =
+            || str::from_utf8(value).is_ok_and(|it| serde_json::from_str::<IgnoredAny>(it).is_ok());
+        Self::of_text(value).filter(|_| !is_json())
     }
 
     /// The words in the row.

@@ -12,6 +12,6 @@ pub mod escapes;
 mod flaw;
 mod sheet;
 
-pub use change::DecodedChange;
-pub use flaw::Flaw;
+pub use change::{DecodedChange, decode_event};
+pub use flaw::{Flaw, HIDDEN};
 pub use sheet::*;

@@ -6,10 +6,10 @@ use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::convert::identity;
-use std::fs::File;
-use std::io::{self, Seek as _, Write};
+use std::io::{self, Read, Seek, Write};
 use std::iter::repeat_n;
 
+use crate::Flaw;
 use crate::escapes::without_lone_surrogates;
 
 /// The most columns for fields. Without a limit, a writer could add any number of them.
@@ -17,6 +17,9 @@ pub const COLUMNS_MAX: usize = 500;
 
 /// Excel reads 32,767 characters into a cell, and takes the rest for further cells.
 pub const CELL_BYTES_MAX: usize = 32_000;
+
+/// LibreOffice and Excel load no more rows below the header.
+const ROWS_MAX: u64 = (1 << 20) - 1;
 
 /// A field with a longer name gets no column.
 const NAME_BYTES_MAX: usize = 256;
@@ -33,10 +36,10 @@ pub const INCOMPLETE: &str = "$incomplete";
 /// The last columns of an export of the present.
 pub const PRESENT: &[&str] = &["version", "revision"];
 
-/// The last columns of a history. An export of the past lacks the first two.
+/// The last columns of a history.
 pub const HISTORY: &[&str] = &[
     "$change",
-    "$event",
+    EVENT,
     "version",
     "$time",
     "$organization",
@@ -45,6 +48,12 @@ pub const HISTORY: &[&str] = &[
     BLOCK,
     "$index",
 ];
+
+/// The last columns of an export of the past.
+pub const PAST: &[&str] = HISTORY.split_at(2).1;
+
+/// The column of an event's kind. A sheet of rows has it only if one of them is an event.
+const EVENT: &str = "$event";
 
 /// The column of a change's block.
 pub const BLOCK: &str = "$block";
@@ -75,19 +84,44 @@ pub struct ColumnChoice {
     width_max: usize,
 }
 
+/// The refusal of a sheet after [`Sheet::settle`] has returned true.
+pub const TOO_WIDE: &str = "the fields of several keys do not fit into 500 columns";
+
+/// An empty file, or memory, in which rows can wait.
+pub trait Scratch: Read + Write + Seek + Send {}
+
+impl<T: Read + Write + Seek + Send> Scratch for T {}
+
+type Spool = csv::Writer<Box<dyn Scratch>>;
+
+/// A key and its value, as a sheet gets them.
+#[derive(Clone, Copy, Debug)]
+pub struct SheetRow<'a> {
+    /// The key.
+    pub key: &'a [u8],
+    /// `None` for a delete.
+    pub value: Option<&'a [u8]>,
+    /// The kind of an event, whose data is the value.
+    pub event: Option<&'a str>,
+    /// Whether the value has a plaintext of something sealed.
+    pub is_decrypted: bool,
+    /// What the value lacks.
+    pub flaw: Option<Flaw>,
+}
+
 /// A CSV file in the making. Its header is known only after the last row, so the rows wait in another file.
-#[derive(Debug)]
 pub struct Sheet {
-    rows: csv::Writer<File>,
+    rows: Spool,
     /// The rows as they were pushed, in case the columns have to be chosen again.
-    pushed: csv::Writer<File>,
+    pushed: Spool,
+    count: u64,
     last: &'static [&'static str],
     /// Its columns, apart from `key` and the last ones.
-    pub columns: Columns,
+    columns: Columns,
     /// The number of cells that were too long, and end with `…`.
-    pub cut: u64,
+    cut: u64,
     /// The number of fields that look like numbers, and that a spreadsheet has as text.
-    pub unsummed: u64,
+    unsummed: u64,
     /// The number of rows that lack something of their value.
     pub incomplete: u64,
 }
@@ -180,24 +214,44 @@ impl Columns {
 impl Sheet {
     /// A sheet that has these columns after the fields, and whose rows wait in these empty files.
     #[must_use]
-    pub fn new(spools: [File; 2], last: &'static [&'static str]) -> Self {
-        let [rows, pushed] =
-            spools.map(|it| csv::WriterBuilder::new().flexible(true).from_writer(it));
-        Self { last, rows, pushed, columns: Columns::default(), cut: 0, unsummed: 0, incomplete: 0 }
+    pub fn new(files: [Box<dyn Scratch>; 2], last: &'static [&'static str]) -> Self {
+        let ([rows, pushed], columns) = (files.map(spool), Columns::default());
+        Self { last, rows, pushed, columns, count: 0, cut: 0, unsummed: 0, incomplete: 0 }
     }
 
-    /// Appends the row of a key. `flaw` says what its value lacks, if anything, and `last` has a cell for each last column.
-    pub fn push(
-        &mut self,
-        (key, value): (&[u8], Option<&[u8]>),
-        is_decrypted: bool,
-        flaw: Option<&str>,
-        last: Vec<String>,
-    ) -> io::Result<()> {
-        let flags = [value.is_some(), is_decrypted].map(u8::from);
-        let first = [&flags, value.unwrap_or_default(), key, flaw.unwrap_or_default().as_bytes()];
-        self.pushed.write_record(first.into_iter().chain(last.iter().map(String::as_bytes)))?;
-        self.lay_out((key, value), is_decrypted, flaw, last)
+    /// Appends a row. `last` ends with a cell for each last column.
+    pub fn push(&mut self, row: SheetRow<'_>, mut last: Vec<String>) -> io::Result<()> {
+        last.drain(..last.len() - self.last.len());
+        let SheetRow { key, value, event, is_decrypted, flaw } = row;
+        let flags = [value.is_some(), event.is_some(), is_decrypted].map(u8::from);
+        let texts = [event, flaw.map(Flaw::mark)].map(|it| it.unwrap_or_default().as_bytes());
+        let first = [&flags, value.unwrap_or_default(), key].into_iter().chain(texts);
+        self.pushed.write_record(first.chain(last.iter().map(String::as_bytes)))?;
+        self.count += 1;
+        self.lay_out(row, last)
+    }
+
+    /// What its reader should know before trusting a sum, each with its count, which may be 0.
+    #[must_use]
+    pub fn remarks(&self) -> [(String, u64); 5] {
+        [
+            (format!("cells that are cut after {CELL_BYTES_MAX} bytes"), self.cut),
+            (
+                format!(
+                    "objects that only the column value has whole, since they repeat a field, are not Unicode, or do not fit into {COLUMNS_MAX} columns"
+                ),
+                self.columns.irregular,
+            ),
+            (
+                "fields that look like numbers, but are text that a sum skips".to_owned(),
+                self.unsummed,
+            ),
+            ("rows that the column $incomplete marks".to_owned(), self.incomplete),
+            (
+                "rows beyond the last one of a spreadsheet".to_owned(),
+                self.count.saturating_sub(ROWS_MAX),
+            ),
+        ]
     }
 
     /// After the last row, chooses the columns again if a field has found them all taken. Returns whether several keys still
@@ -206,21 +260,23 @@ impl Sheet {
         if self.columns.crowded_out == 0 {
             return Ok(false);
         }
-        let mut choice = ColumnChoice::default();
-        for row in read_back(&mut self.pushed)? {
+        let (mut choice, mut pushed) = (ColumnChoice::default(), Spooled::take(&mut self.pushed)?);
+        for row in pushed.records()? {
             choice.add(&row?[1]);
         }
-        self.rows.flush()?;
-        self.rows.get_ref().set_len(0)?;
-        self.rows.get_ref().rewind()?;
+        let Spooled { mut file, .. } = Spooled::take(&mut self.rows)?;
+        file.rewind()?;
+        self.rows = spool(file);
         (self.columns, self.cut, self.unsummed, self.incomplete) = (choice.columns(), 0, 0, 0);
         let (mut spoiled, mut are_several) = (None, false);
-        for row in read_back(&mut self.pushed)? {
+        for row in pushed.records()? {
             let (row, crowded_out) = (row?, self.columns.crowded_out);
-            let (key, value) = (&row[2], (row[0][0] == 1).then_some(&row[1]));
-            let flaw = str::from_utf8(&row[3]).ok().filter(|it| !it.is_empty());
-            let last = row.iter().skip(4).map(text).collect();
-            self.lay_out((key, value), row[0][1] == 1, flaw, last)?;
+            let [has_value, is_event, is_decrypted] = [0, 1, 2].map(|at| row[0][at] == 1);
+            let (key, value) = (&row[2], has_value.then_some(&row[1]));
+            let event = str::from_utf8(&row[3]).ok().filter(|_| is_event);
+            let flaw = Flaw::ALL.into_iter().find(|it| it.mark().as_bytes() == &row[4]);
+            let last = row.iter().skip(5).map(text).collect();
+            self.lay_out(SheetRow { key, value, event, is_decrypted, flaw }, last)?;
             if self.columns.crowded_out > crowded_out {
                 are_several |= spoiled.get_or_insert_with(|| key.to_vec()) != key;
             }
@@ -228,17 +284,13 @@ impl Sheet {
         Ok(are_several)
     }
 
-    fn lay_out(
-        &mut self,
-        (key, value): (&[u8], Option<&[u8]>),
-        is_decrypted: bool,
-        flaw: Option<&str>,
-        mut last: Vec<String>,
-    ) -> io::Result<()> {
+    fn lay_out(&mut self, row: SheetRow<'_>, mut last: Vec<String>) -> io::Result<()> {
+        let SheetRow { key, value, event, is_decrypted, flaw } = row;
         let irregular = self.columns.irregular;
         let mut fields = value.map(|it| self.columns.place(it, kept_as_text)).unwrap_or_default();
-        let mut flaw =
-            flaw.or((self.columns.irregular > irregular).then_some("field without a cell"));
+        let mut flaw = flaw
+            .map(Flaw::mark)
+            .or((self.columns.irregular > irregular).then_some("field without a cell"));
         for field in fields.iter_mut().flatten() {
             let is_too_large = field.ends_with(|it: char| it.is_ascii_digit())
                 && field.parse::<f64>().is_ok_and(f64::is_infinite);
@@ -251,6 +303,10 @@ impl Sheet {
             flaw = flaw
                 .or(is_too_large.then_some("number out of range"))
                 .or(is_cut.then_some("cut cell"));
+        }
+        if let Some(mut kind) = event.filter(|_| !self.last.contains(&EVENT)).map(str::to_owned) {
+            self.cut += u64::from(make_fit(&mut kind));
+            self.columns.set(&mut fields, EVENT, kind);
         }
         if is_decrypted {
             self.columns.set(&mut fields, DECRYPTED, "true".to_owned());
@@ -279,7 +335,7 @@ impl Sheet {
             ["key"].into_iter().chain(names).chain(self.last.iter().copied()).map(inert),
         );
         csv.write_record(&header).map_err(io_error)?;
-        for row in read_back(&mut self.rows)? {
+        for row in Spooled::take(&mut self.rows)?.records()? {
             let row = row?;
             let empty = repeat_n(&[][..], header.len() - row.len());
             csv.write_record(
@@ -300,16 +356,32 @@ pub fn text(bytes: &[u8]) -> String {
     str::from_utf8(bytes).map_or_else(|_| format!("base64:{}", BASE64.encode(bytes)), str::to_owned)
 }
 
-/// The records that were written to a spool.
-fn read_back(spool: &mut csv::Writer<File>) -> io::Result<csv::ByteRecordsIntoIter<File>> {
-    spool.flush()?;
-    let mut file = spool.get_ref().try_clone()?;
-    file.rewind()?;
-    Ok(csv::ReaderBuilder::new()
-        .has_headers(false)
-        .flexible(true)
-        .from_reader(file)
-        .into_byte_records())
+fn spool(file: Box<dyn Scratch>) -> Spool {
+    csv::WriterBuilder::new().flexible(true).from_writer(file)
+}
+
+/// The records of a spool, which fill the start of its file.
+struct Spooled {
+    file: Box<dyn Scratch>,
+    length: u64,
+}
+
+impl Spooled {
+    fn take(from: &mut Spool) -> io::Result<Self> {
+        let written = std::mem::replace(from, spool(Box::new(io::empty())));
+        let mut file = written.into_inner().map_err(csv::IntoInnerError::into_error)?;
+        Ok(Self { length: file.stream_position()?, file })
+    }
+
+    fn records(&mut self) -> io::Result<csv::ByteRecordsIntoIter<impl Read>> {
+        self.file.rewind()?;
+        let mut reader = csv::ReaderBuilder::new();
+        Ok(reader
+            .has_headers(false)
+            .flexible(true)
+            .from_reader((&mut self.file).take(self.length))
+            .into_byte_records())
+    }
 }
 
 fn json_text(value: &[u8]) -> Cow<'_, str> {

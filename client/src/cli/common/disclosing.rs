@@ -9,20 +9,32 @@ use conclave_protocol::receipt::AnyReceipt;
 use crate::cli::output::note;
 
 /// The options that choose among several sealed inputs.
-#[derive(Debug, Default, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub(crate) struct Labels {
     /// Discloses the sealed input that names this organization as its maker
     #[arg(long, value_name = "ORGANIZATION", requires = "disclose")]
-    by: Option<String>,
+    pub(crate) by: Option<String>,
     /// Discloses the sealed input with this subject
     #[arg(long, value_name = "TEXT", requires = "disclose")]
-    about: Option<String>,
+    pub(crate) about: Option<String>,
     /// Discloses the sealed input in this field, such as bids.initech
     #[arg(long, value_name = "PATH", requires = "disclose")]
-    field: Option<String>,
+    pub(crate) field: Option<String>,
 }
 
 impl Labels {
+    pub(crate) fn are_given(&self) -> bool {
+        self.by.is_some() || self.about.is_some() || self.field.is_some()
+    }
+
+    /// Whether an envelope in the field with this path has all labels that are given.
+    pub(crate) fn fit(&self, path: &str, envelope: &Wrapped) -> bool {
+        let fits = |wanted: &Option<String>, label: &str| wanted.iter().all(|it| it == label);
+        fits(&self.by, &envelope.by)
+            && fits(&self.about, &envelope.about)
+            && fits(&self.field, path)
+    }
+
     /// The text of the disclosure for a proof that shows `stored` as the value of this key.
     pub(crate) async fn disclose(
         &self,
@@ -31,11 +43,7 @@ impl Labels {
         (key, stored): (&[u8], &[u8]),
     ) -> Result<String, ClientError> {
         if !is_marked(stored) {
-            let fits = |wanted: &Option<String>, label: &str| wanted.iter().all(|it| it == label);
-            let is_meant = |path: &str, it: &Wrapped| {
-                fits(&self.by, &it.by) && fits(&self.about, &it.about) && fits(&self.field, path)
-            };
-            let input = client.disclose_input(proof, key, is_meant).await?;
+            let input = client.disclose_input(proof, key, |path, it| self.fit(path, it)).await?;
             let place =
                 if input.key.is_empty() { "the call that wrote this key" } else { "this value" };
             note(&format!(
@@ -44,7 +52,7 @@ impl Labels {
             ));
             return Ok(input.to_json());
         }
-        if self.by.is_some() || self.about.is_some() || self.field.is_some() {
+        if self.are_given() {
             let why = "this value is sealed as a whole, so a disclosure reveals all of it; leave out --by, --about and --field if you mean that";
             return Err(ClientError::Invalid(why.to_owned()));
         }

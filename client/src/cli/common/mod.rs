@@ -5,6 +5,7 @@ pub(crate) mod call_text;
 pub(crate) mod closed_prefixes;
 pub(crate) mod disclosing;
 mod failure_kind;
+pub(crate) mod file_parts;
 pub(crate) mod json_input;
 pub(crate) mod listen_address;
 pub(crate) mod observer;

@@ -9,8 +9,7 @@ use conclave_protocol::kv::call::Entry;
 use conclave_protocol::sealing::inputs::{OPENED, envelopes_in, has_opened};
 use serde_json::{Map, Value};
 
-/// The text in place of a value that the client cannot decrypt.
-pub(crate) const HIDDEN: &str = "(sealed)";
+pub(crate) use conclave_sheet::HIDDEN;
 
 /// A value as text shows it.
 pub(crate) fn visible(value: &[u8], protection: Protection) -> &[u8] {

@@ -12,18 +12,21 @@ use conclave_protocol::frames::page_wire::PageQuery;
 use conclave_protocol::kv::call::{KeyRange, Range, Revision};
 use conclave_protocol::kv::prefix_end;
 use conclave_protocol::past::Selection;
+use conclave_protocol::receipt::Demand;
 use futures_util::stream;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::json;
-use std::io::{self, Read as _, Seek as _};
+use std::fs::File;
+use std::io::Seek as _;
 
 use super::grid::{self, Grid};
 use super::site::{Problem, Reply, Site};
+use crate::cli::common::file_parts::file_parts;
 use crate::cli::copies::copy_source::{CopySource, Decryption};
 use crate::cli::copies::provenance::LastWrite;
 use crate::cli::copies::spool::{Spool, SpoolOptions};
-use crate::cli::past::{Opener, Reader, SelectionLines, When, Zone, spooled};
+use crate::cli::past::{ExtractRequest, Opener, Reader, SelectionLines, Span, When, Zone, spooled};
 
 const ROWS_SHOWN: usize = 100;
 
@@ -36,6 +39,7 @@ pub(super) fn routes() -> Router<Site> {
         .route("/tables/rows", post(rows))
         .route("/tables/value", post(value))
         .route("/tables/export", post(export))
+        .route("/tables/extract", post(extract))
 }
 
 #[derive(Default, Deserialize)]
@@ -207,29 +211,42 @@ async fn export(
         }
         None => Spool::fill(&source, asked.revision, &options, drop).await?.0,
     };
-    // A header holds only ASCII, and a seal's name may have any character.
-    let remarks = [spool.remarks(&source.decryption), Vec::from_iter(source.opened_seals())]
-        .concat()
-        .join("; ");
-    let remarks = utf8_percent_encode(&remarks, NON_ALPHANUMERIC).to_string();
+    let remarks =
+        [spool.remarks(&source.decryption), Vec::from_iter(source.opened_seals())].concat();
     let written = tokio::task::spawn_blocking(|| {
         let mut file = tempfile::tempfile()?;
         spool.write(&mut file).and_then(|()| file.rewind()).map(|()| file)
     });
-    let file = written.await??;
-    let head = [
-        (CONTENT_TYPE, "text/csv".to_owned()),
-        (CONTENT_LENGTH, file.metadata()?.len().to_string()),
-    ];
-    let parts = std::iter::from_fn(move || -> Option<io::Result<_>> {
-        let mut part = Vec::new();
-        (&file)
-            .take(1 << 16)
-            .read_to_end(&mut part)
-            .map(|read| (read > 0).then_some(part))
-            .transpose()
-    });
-    Ok((head, [("conclave-remarks", remarks)], Body::from_stream(stream::iter(parts))))
+    download(written.await??, "text/csv", &remarks.join("; "))
+}
+
+/// Replies with the file of `conclave export --proof`, and with its verdict in a header. It discloses nothing.
+async fn extract(
+    State(site): State<Site>,
+    Json(TableQuery { prefix, filter, at, .. }): Json<TableQuery>,
+) -> Result<impl IntoResponse, Problem> {
+    let request = ExtractRequest {
+        key: (prefix + &filter).into_bytes(),
+        is_prefix: true,
+        span: Span::At(When::parse(&at)?),
+        zone: Zone::default(),
+        demand: Demand::default(),
+        disclosure: None,
+    };
+    let extract = request.make(&site.client, &std::env::temp_dir(), drop).await?;
+    download(
+        extract.file,
+        "application/octet-stream",
+        extract.facts["verdict"].as_str().unwrap_or_default(),
+    )
+}
+
+fn download(file: File, kind: &str, remarks: &str) -> Result<impl IntoResponse + use<>, Problem> {
+    let head =
+        [(CONTENT_TYPE, kind.to_owned()), (CONTENT_LENGTH, file.metadata()?.len().to_string())];
+    // A header holds only ASCII, and a seal's name may have any character.
+    let remarks = utf8_percent_encode(remarks, NON_ALPHANUMERIC).to_string();
+    Ok((head, [("conclave-remarks", remarks)], Body::from_stream(stream::iter(file_parts(file)))))
 }
 
 /// A client whose reads add no block.

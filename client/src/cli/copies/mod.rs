@@ -2,5 +2,6 @@
 
 pub(super) mod copy_source;
 pub(super) mod destination;
+pub(super) mod output_file;
 pub(super) mod provenance;
 pub(super) mod spool;

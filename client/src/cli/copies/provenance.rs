@@ -9,6 +9,7 @@ use conclave_protocol::frames::page_wire::PageQuery;
 use conclave_protocol::kv::call::{KeyRange, Range, Revision};
 use conclave_protocol::sealing::inputs::envelopes_in;
 use conclave_protocol::types::Sequence;
+use conclave_sheet::DecodedChange;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
@@ -43,6 +44,16 @@ struct KnownDeployments {
     is_current: bool,
     /// For some of those prefixes, a revision from which all values are the application's.
     revisions: BTreeMap<String, Revision>,
+}
+
+impl LastWrite {
+    pub(crate) fn of(change: &DecodedChange) -> Self {
+        match &change.origin {
+            Some(origin) if origin.cause.is_of_application() => Self::ByApplication,
+            Some(_) => Self::ByClient,
+            None => Self::InBlock(change.place.position.height),
+        }
+    }
 }
 
 impl Belonging {

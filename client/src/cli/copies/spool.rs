@@ -2,13 +2,13 @@
 
 use conclave_client_lib::CallFailure;
 use conclave_client_lib::sealing::Protection;
-use conclave_client_lib::text::thousands;
 use conclave_config::ExitCode;
+use conclave_config::program::words::counted_remarks;
+use conclave_protocol::applications::{EventId, is_bookkeeping, omits_bookkeeping};
 use conclave_protocol::kv::call::{CallError, Entry, LeaseId, Revision};
 use conclave_records::Layout;
 use conclave_sheet::Flaw;
-use conclave_sheet::{CELL_BYTES_MAX, COLUMNS_MAX, PRESENT, Sheet};
-use serde::de::IgnoredAny;
+use conclave_sheet::{PRESENT, Sheet, SheetRow, TOO_WIDE, decode_event};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -21,9 +21,6 @@ use crate::cli::common::closed_prefixes::closed_prefixes;
 use crate::cli::common::{run_blocking, sealed_values};
 use crate::cli::import::is_progress;
 use crate::cli::output::Failure;
-
-/// LibreOffice and Excel load no more rows below the header.
-const SHEET_ROWS_MAX: u64 = (1 << 20) - 1;
 
 /// The form of a copy, and the directory in which its rows wait.
 #[derive(Clone)]
@@ -43,7 +40,9 @@ pub(crate) struct Spool {
     pub(crate) count: u64,
     /// The number of keys that are left out for their lease.
     pub(crate) leased: u64,
-    /// The prefixes of applications, once a key with a lease has come.
+    /// The number of keys that are left out as an application's bookkeeping.
+    pub(crate) bookkeeping: u64,
+    /// The prefixes of applications, once a key has needed them.
     closed: Option<Vec<String>>,
     /// The number of rows with each flaw.
     flaws: BTreeMap<Flaw, u64>,
@@ -54,6 +53,8 @@ pub(crate) struct Copied<'a> {
     pub(crate) key: &'a [u8],
     /// `None` for a delete.
     pub(crate) value: Option<&'a [u8]>,
+    /// The id and the kind of an event, whose data is the value.
+    pub(crate) event: Option<&'a (EventId, String)>,
     pub(crate) inputs: &'a Inputs,
 }
 
@@ -82,12 +83,12 @@ impl Spool {
     ) -> Result<Self, Failure> {
         let file = || tempfile::tempfile_in(&options.directory).map_err(|it| options.failed(&it));
         let rows = if options.layout == Layout::Csv {
-            RowWriter::Csv(Box::new(Sheet::new([file()?, file()?], last)))
+            RowWriter::Csv(Box::new(Sheet::new([Box::new(file()?), Box::new(file()?)], last)))
         } else {
             RowWriter::Lines(BufWriter::new(file()?))
         };
         let (options, flaws) = (options.clone(), BTreeMap::new());
-        Ok(Self { rows, options, count: 0, leased: 0, closed: None, flaws })
+        Ok(Self { rows, options, count: 0, leased: 0, bookkeeping: 0, closed: None, flaws })
     }
 
     /// Reads all keys as of one revision, and returns it too. `progress` gets their number so far.
@@ -99,27 +100,40 @@ impl Spool {
     ) -> Result<(Self, Revision), Failure> {
         let mut spool = Self::new(options, PRESENT)?;
         source.check_keys().await?;
+        let (omits, decodes_events) =
+            (omits_bookkeeping(&source.prefix), decodes_events(&source.prefix));
         let mut pages = source.pages(revision);
         let first = pages.next().await?.expect("even an empty range has a page");
         let (revision, mut next) = (first.revision, Some(first));
         while let Some(paged) = next {
-            let (mut entries, mut heights) = (Vec::new(), Vec::new());
+            let (mut entries, mut heights, mut events) = (Vec::new(), Vec::new(), Vec::new());
             for row in paged.page.entries {
-                if row.entry.lease.is_none()
-                    || spool.takes_leased(Some(source), &row.entry.key).await?
+                let mut entry = row.entry;
+                if omits
+                    && is_bookkeeping(&entry.key, &entry.value)
+                    && spool.is_closed(Some(source), &entry.key).await?
                 {
-                    entries.push(row.entry);
+                    spool.bookkeeping += 1;
+                } else if entry.lease.is_none()
+                    || spool.takes_leased(Some(source), &entry.key).await?
+                {
+                    let is_event = decodes_events && spool.is_event(source, &entry.key).await?;
+                    events.push(is_event.then(|| decode_event(&mut entry.value)).flatten());
+                    entries.push(entry);
                     heights.push(row.mod_height);
                 }
             }
             let written = Vec::from_iter(heights.iter().copied().map(LastWrite::InBlock));
             let inputs = source.open(&mut entries, &written, |_| true).await?;
-            for ((entry, height), inputs) in entries.iter().zip(heights).zip(&inputs) {
+            for (((entry, height), inputs), event) in
+                entries.iter().zip(heights).zip(&inputs).zip(&events)
+            {
                 let Entry { key, value, version, mod_revision, lease, .. } = entry;
                 // By `mod_revision`, which `get` prints too, `import` knows that the key has its prefix already.
                 let fields = || json!({"version": version, "revision": mod_revision.0, "mod_revision": height.0});
                 let cells = || vec![version.to_string(), mod_revision.to_string()];
-                spool.push(Copied { key, value: Some(value), inputs }, *lease, cells, fields)?;
+                let copied = Copied { key, value: Some(value), event: event.as_ref(), inputs };
+                spool.push(copied, *lease, cells, fields)?;
             }
             progress(spool.count);
             next = pages.next().await.map_err(overtaken)?;
@@ -136,13 +150,30 @@ impl Spool {
         if self.options.with_leased || self.options.layout == Layout::Csv {
             return Ok(true);
         }
+        // The end of a lease does not remove a key that has come to belong to an application.
+        let is_taken = self.is_closed(source, key).await?;
+        self.leased += u64::from(!is_taken);
+        Ok(is_taken)
+    }
+
+    /// Whether a key belongs to an application or to its events.
+    async fn is_closed(
+        &mut self,
+        source: Option<&CopySource>,
+        key: &[u8],
+    ) -> Result<bool, Failure> {
         if let (Some(source), None) = (source, &self.closed) {
             self.closed = Some(closed_prefixes(&source.client).await?);
         }
-        // The end of a lease does not remove a key that has come to belong to an application.
-        let is_taken = self.closed.iter().flatten().any(|it| key.starts_with(it.as_bytes()));
-        self.leased += u64::from(!is_taken);
-        Ok(is_taken)
+        Ok(self.closed.iter().flatten().any(|it| key.starts_with(it.as_bytes())))
+    }
+
+    /// Whether a key lies directly under the prefix of an application's events.
+    async fn is_event(&mut self, source: &CopySource, key: &[u8]) -> Result<bool, Failure> {
+        let folder = &key[..key.iter().rposition(|byte| *byte == b'/').map_or(0, |at| at + 1)];
+        Ok(folder.ends_with(b".events/")
+            && self.is_closed(Some(source), key).await?
+            && self.closed.iter().flatten().any(|it| it.as_bytes() == folder))
     }
 
     /// Chooses the columns of a sheet after its last row. One key may be too wide for them, which spoils only its own rows.
@@ -152,7 +183,7 @@ impl Spool {
             let spoils_several = sheet.settle().map_err(|it| self.options.failed(&it))?;
             if spoils_several && !self.options.allows_incomplete {
                 return Err(Failure::new(ExitCode::Error, format!(
-                    "the fields of several keys do not fit into {COLUMNS_MAX} columns; export fewer keys or a .jsonl file, or leave those fields in the column value with --accept-incomplete"
+                    "{TOO_WIDE}; export fewer keys or a .jsonl file, or leave those fields in the column value with --accept-incomplete"
                 )));
             }
             Ok(self)
@@ -166,19 +197,9 @@ impl Spool {
             self.flaws.iter().map(|(flaw, count)| (decryption.rows_with(*flaw), *count)),
         );
         if let RowWriter::Csv(sheet) = &self.rows {
-            counted.extend([
-                (format!("cells that are cut after {CELL_BYTES_MAX} bytes"), sheet.cut),
-                (format!("objects that only the column value has whole, since they repeat a field, are not Unicode, or do not fit into {COLUMNS_MAX} columns"), sheet.columns.irregular),
-                ("fields that look like numbers, but are text that a sum skips".to_owned(), sheet.unsummed),
-                ("rows that the column $incomplete marks".to_owned(), sheet.incomplete),
-                ("rows beyond the last one of a spreadsheet".to_owned(), self.count.saturating_sub(SHEET_ROWS_MAX)),
-            ]);
+            counted.extend(sheet.remarks());
         }
-        counted
-            .into_iter()
-            .filter(|(_, count)| *count > 0)
-            .map(|(what, count)| format!("{what}: {}", thousands(count)))
-            .collect()
+        counted_remarks(counted)
     }
 
     /// Whether a value or an input has stayed sealed.
@@ -210,7 +231,7 @@ impl Spool {
     /// Appends a row, which has `cells` in its last columns or else the `fields` of an object.
     pub(crate) fn push(
         &mut self,
-        Copied { key, value, inputs }: Copied<'_>,
+        Copied { key, value, event, inputs }: Copied<'_>,
         lease: Option<LeaseId>,
         cells: impl FnOnce() -> Vec<String>,
         fields: impl FnOnce() -> Value,
@@ -224,22 +245,15 @@ impl Spool {
             // Its fields would become columns, and its numbers part of sums.
             RowWriter::Csv(_) if value.is_some_and(|it| is_progress(key, it)) => return Ok(()),
             RowWriter::Csv(sheet) => {
-                let is_json = |it| {
-                    str::from_utf8(it)
-                        .is_ok_and(|it| serde_json::from_str::<IgnoredAny>(it).is_ok())
-                };
-                flaw = flaw
-                    .or_else(|| value.and_then(|it| Flaw::of_text(it).filter(|_| !is_json(it))));
+                flaw = flaw.or_else(|| value.and_then(Flaw::of_value));
                 let value = value.map(|it| sealed_values::visible(it, protection));
-                sheet.push(
-                    (key, value),
-                    protection == Protection::Readable,
-                    flaw.map(Flaw::mark),
-                    cells(),
-                )
+                let (event, is_decrypted) =
+                    (event.map(|(_, kind)| &kind[..]), protection == Protection::Readable);
+                sheet.push(SheetRow { key, value, event, is_decrypted, flaw }, cells())
             }
             RowWriter::Lines(lines) => {
                 let mut line = sealed_values::object(key, value, protection, fields());
+                line.extend(event_fields(event));
                 line.extend(inputs.original.clone().map(|it| ("original".to_owned(), it.into())));
                 line.extend(lease.map(|it| ("lease".to_owned(), it.to_string().into())));
                 serde_json::to_writer(&mut *lines, &line)
@@ -253,6 +267,19 @@ impl Spool {
         }
         written.map_err(|error| self.options.failed(&error))
     }
+}
+
+/// Whether an export of this prefix decodes events. One of the whole store is exact.
+pub(crate) fn decodes_events(prefix: &[u8]) -> bool {
+    !prefix.is_empty()
+}
+
+/// The fields that an event adds to the JSON of its row.
+pub(crate) fn event_fields(
+    event: Option<&(EventId, String)>,
+) -> impl Iterator<Item = (String, Value)> {
+    let fields = event.map(|(id, kind)| [("event", kind.clone()), ("event_id", id.to_string())]);
+    fields.into_iter().flatten().map(|(name, text)| (name.to_owned(), text.into()))
 }
 
 fn overtaken(failure: CallFailure) -> Failure {

@@ -55,7 +55,7 @@ pub(crate) struct Get {
     /// Reads the keys as they were at this revision; 0 means the current one, which -w json shows
     #[arg(long, value_name = "N", conflicts_with = "receipt")]
     rev: Option<u64>,
-    /// Reads the keys as they were at the end of this day (2026-12-31), at this time (2026-12-31T17:00), after block:N, or now
+    /// Reads the keys as they were at the end of this month (2026-12) or day (2026-12-31), at this time (2026-12-31T17:00), after block:N, or now
     #[arg(long, value_name = "WHEN", value_parser = When::parse)]
     #[arg(conflicts_with_all = ["rev", "order", "sort_by", "consistency", "proof", "receipt"])]
     at: Option<When>,

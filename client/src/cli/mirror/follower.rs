@@ -230,7 +230,9 @@ impl<'a> Follower<'a> {
 }
 
 fn has_envelope(value: &[u8]) -> bool {
-    let json = str::from_utf8(value).map(conclave_sheet::escapes::without_lone_surrogates).unwrap_or_default();
+    let json = str::from_utf8(value)
+        .map(conclave_sheet::escapes::without_lone_surrogates)
+        .unwrap_or_default();
     is_marked(value) || !envelopes_in(json.as_bytes()).is_empty()
 }
 

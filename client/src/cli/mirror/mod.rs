@@ -53,7 +53,7 @@ pub(crate) struct Mirror {
     /// Keeps every change, with its time and author, in the table NAME_history, in place of the present rows
     #[arg(long)]
     history: bool,
-    /// Begins a new history at the start of this day (2026-03-01), at this time, at block:N, or now [default: the first block]
+    /// Begins a new history at the start of this month (2026-03) or day (2026-03-01), at this time, at block:N, or now [default: the first block]
     #[arg(long, value_name = "WHEN", requires = "history", value_parser = When::parse)]
     since: Option<When>,
     /// The time zone of --since, such as Europe/Berlin [default: UTC]

@@ -1,16 +1,17 @@
 //! Reads a whole selection as lines, and copies it to a file.
 
 use conclave_client_lib::text::thousands;
+use conclave_protocol::applications::omits_bookkeeping;
 use conclave_protocol::frames::past_wire::CHANGES_MAX;
 use conclave_protocol::past::Selection;
-use conclave_sheet::HISTORY;
+use conclave_sheet::{HISTORY, PAST};
 use serde_json::{Value, json};
 
 use super::line::{ChangeLine, Opener};
 use super::reader::{Pages, Reader};
 use crate::cli::copies::copy_source::CopySource;
 use crate::cli::copies::destination::Destination;
-use crate::cli::copies::spool::{Spool, SpoolOptions};
+use crate::cli::copies::spool::{Spool, SpoolOptions, decodes_events};
 use crate::cli::import::meter::Meter;
 use crate::cli::output::{Failure, warn};
 
@@ -19,6 +20,9 @@ pub(crate) struct SelectionLines<'a> {
     pages: Pages,
     opener: Opener<'a>,
     is_period: bool,
+    decodes_events: bool,
+    /// The number of rows that are left out as an application's bookkeeping, if such rows are.
+    bookkeeping: Option<u64>,
     limit: u64,
     meter: Meter,
     pub(crate) count: u64,
@@ -37,6 +41,8 @@ impl<'a> SelectionLines<'a> {
             pages: reader.pages(selection),
             opener,
             is_period: matches!(selection, Selection::Period { .. }),
+            decodes_events: matches!(selection, Selection::Period { .. }),
+            bookkeeping: None,
             limit: limit.map_or(u64::MAX, u64::from),
             meter: Meter::new(0),
             count: 0,
@@ -59,11 +65,14 @@ impl<'a> SelectionLines<'a> {
             self.meter.finish();
             return Ok(None);
         };
+        if let Some(count) = &mut self.bookkeeping {
+            *count += page.changes.extract_if(.., |it| it.is_bookkeeping()).count() as u64;
+        }
         self.more |= page.changes.len() as u64 > room;
         page.changes.truncate(usize::try_from(room).unwrap_or(usize::MAX));
         self.count += page.changes.len() as u64;
         self.meter.show(self.count);
-        Ok(Some(ChangeLine::of(page.changes, self.is_period, self.opener).await?))
+        Ok(Some(ChangeLine::of(page.changes, self.decodes_events, self.opener).await?))
     }
 }
 
@@ -75,14 +84,18 @@ pub(crate) async fn spooled(
     options: &SpoolOptions,
 ) -> Result<(Spool, bool), Failure> {
     let is_row = matches!(selection, Selection::Rows { .. });
-    let skipped = if is_row { 2 } else { 0 };
-    let mut spool = Spool::new(options, &HISTORY[skipped..])?;
+    let mut spool = Spool::new(options, if is_row { PAST } else { HISTORY })?;
     let mut lines = SelectionLines::new(
         reader,
         selection,
         limit,
         source.map_or(Opener::Nothing, |it| Opener::Copy(it, |_| true)),
     );
+    if is_row {
+        let prefix = &selection.keys().from;
+        (lines.decodes_events, lines.bookkeeping) =
+            (decodes_events(prefix), omits_bookkeeping(prefix).then_some(0));
+    }
     let mut unattributed = 0;
     while let Some(page) = lines.next(reader).await? {
         for line in page {
@@ -94,11 +107,12 @@ pub(crate) async fn spooled(
             spool.push(
                 line.copied(),
                 lease,
-                || line.cells(|it| reader.zone.show(it)).split_off(skipped),
+                || line.cells(|it| reader.zone.show(it)),
                 || line.fields(&reader.zone, is_row),
             )?;
         }
     }
+    spool.bookkeeping = lines.bookkeeping.unwrap_or_default();
     if unattributed > 0 {
         warn(&format!(
             "rows that are older than the archive's first block, and so have no authors or times: {}; an earlier archive may have those",

@@ -5,7 +5,7 @@ use conclave_client_lib::text::cell;
 use conclave_client_lib::{Client, ClientError};
 use conclave_crypto::envelope::Envelope;
 use conclave_protocol::kv::call::Entry;
-use conclave_protocol::past::{Change, ChangeCause};
+use conclave_protocol::past::Change;
 use conclave_sheet::DecodedChange;
 use serde_json::{Map, Value, json};
 use std::ops::Deref;
@@ -14,7 +14,7 @@ use super::Zone;
 use crate::cli::common::sealed_values;
 use crate::cli::copies::copy_source::{CopySource, Inputs};
 use crate::cli::copies::provenance::LastWrite;
-use crate::cli::copies::spool::Copied;
+use crate::cli::copies::spool::{Copied, event_fields};
 
 /// The characters that a table shows of a value, and of a key or a name.
 const VALUE_SHOWN_MAX: usize = 60;
@@ -49,7 +49,7 @@ pub(crate) enum Opener<'a> {
 }
 
 impl ChangeLine {
-    /// The lines of a page. Only a history `decodes_events`, since the rows of a state have to be exact.
+    /// The lines of a page. A history and an export have `decodes_events`; a read of rows is exact.
     pub(crate) async fn of(
         changes: Vec<Change>,
         decodes_events: bool,
@@ -72,7 +72,7 @@ impl ChangeLine {
                 protections.into_iter().map(of_value).collect()
             }
             Opener::Copy(source, fits) => {
-                let written = Vec::from_iter(lines.iter().map(Self::written));
+                let written = Vec::from_iter(lines.iter().map(|it| LastWrite::of(it)));
                 source.open(&mut entries, &written, fits).await?
             }
         };
@@ -82,14 +82,6 @@ impl ChangeLine {
         Ok(lines)
     }
 
-    fn written(&self) -> LastWrite {
-        match self.origin.as_ref().map(|it| &it.cause) {
-            Some(ChangeCause::Call(_) | ChangeCause::Deployment(_)) => LastWrite::ByApplication,
-            Some(_) => LastWrite::ByClient,
-            None => LastWrite::InBlock(self.place.position.height),
-        }
-    }
-
     /// The value as text shows it.
     pub(crate) fn visible(&self) -> &[u8] {
         sealed_values::visible(&self.entry.value, self.inputs.protection)
@@ -97,12 +89,12 @@ impl ChangeLine {
 
     pub(crate) fn copied(&self) -> Copied<'_> {
         let value = (!self.is_delete()).then_some(&self.entry.value[..]);
-        Copied { key: &self.entry.key, value, inputs: &self.inputs }
+        Copied { key: &self.entry.key, value, event: self.event.as_ref(), inputs: &self.inputs }
     }
 
     /// The whole line as JSON, as a row of a state or as a change.
     pub(crate) fn json(&self, zone: &Zone, is_row: bool) -> Map<String, Value> {
-        let Copied { key, value, inputs } = self.copied();
+        let Copied { key, value, inputs, .. } = self.copied();
         sealed_values::object(key, value, inputs.protection, self.fields(zone, is_row))
     }
 
@@ -130,10 +122,7 @@ impl ChangeLine {
         fields.insert("change".into(), self.kind().into());
         fields.insert("deleted".into(), self.is_delete().into());
         fields.insert("version".into(), (version > 0).then_some(version).into());
-        if let Some((id, kind)) = &self.event {
-            fields.insert("event".into(), kind.as_str().into());
-            fields.insert("event_id".into(), id.to_string().into());
-        }
+        fields.extend(event_fields(self.event.as_ref()));
         fields.into()
     }
 

@@ -1,14 +1,19 @@
 //! Reads the ledger as it was, and what has changed in a period, from replicas or from an archive.
 
 mod copying;
+mod disclosure;
+mod extract;
 mod line;
+mod proof_options;
 mod reader;
 mod spooled_text;
 
 pub(crate) use conclave_config::program::when::{When, Zone};
 pub(crate) use copying::{SelectionLines, copy, spooled};
+pub(crate) use extract::{Extract, ExtractRequest};
 pub(crate) use line::{ChangeLine, Opener};
-pub(crate) use reader::{Reader, check_complete, full_block_warning};
+pub(crate) use proof_options::ProofOptions;
+pub(crate) use reader::{Reader, Span, check_complete, full_block_warning};
 pub(crate) use spooled_text::SpooledText;
 
 use clap::Args;
@@ -36,6 +41,18 @@ impl PastOptions {
 
     pub(crate) fn names_archive(&self) -> bool {
         self.archive.is_given()
+    }
+
+    /// The zone for an extract. Only the voters can sign one.
+    pub(crate) fn zone_of_extract(&self, observer: Option<u16>) -> Result<Zone, Failure> {
+        let (source, option) = match (self.names_archive(), observer) {
+            (true, _) => ("an archive", "--archive"),
+            (_, Some(_)) => ("an observer", "--observer"),
+            (false, None) => return Ok(self.zone.clone().unwrap_or_default()),
+        };
+        Err(Failure::invalid(format!(
+            "{source} gives no extract, since the present voters have to sign it; leave out {option} or --proof"
+        )))
     }
 
     /// Refuses these options without `--at`.

@@ -22,7 +22,7 @@ pub(crate) struct Reader {
     backend: Backend,
     pub(crate) zone: Zone,
     /// The blocks between which each date has fallen, in words.
-    edges: Vec<String>,
+    pub(crate) edges: Vec<String>,
     /// The full blocks in which leases have ended.
     pub(crate) full_blocks: Vec<Sequence>,
     /// Whether a period may include such a block.
@@ -30,6 +30,15 @@ pub(crate) struct Reader {
     observes: bool,
     /// The observer's last block, if that had to stand for the present.
     observed_tip: Option<Sequence>,
+}
+
+/// The time that a reader asks about.
+#[derive(Clone, Copy)]
+pub(crate) enum Span {
+    /// The rows at its end.
+    At(When),
+    /// The changes from the start of the first to the end of the second.
+    Period(Option<When>, Option<When>),
 }
 
 enum Backend {
@@ -54,6 +63,26 @@ impl Reader {
     pub(crate) async fn of_cluster(client: &Client, zone: Zone) -> Result<Self, Failure> {
         let backend = Backend::Cluster(Box::new(Browser::open(client).await?));
         Ok(Self { observes: client.observes(), ..Self::new(backend, zone) })
+    }
+
+    pub(crate) async fn for_extract(client: &Client, zone: Zone) -> Result<Self, Failure> {
+        Ok(Self::new(Backend::Cluster(Box::new(Browser::for_extract(client).await?)), zone))
+    }
+
+    /// The browser, unless it reads an archive.
+    pub(crate) fn browser(&mut self) -> Option<&mut Browser> {
+        if let Backend::Cluster(browser) = &mut self.backend { Some(browser) } else { None }
+    }
+
+    pub(crate) async fn select(
+        &mut self,
+        keys: KeyRange,
+        span: Span,
+    ) -> Result<Selection, Failure> {
+        match span {
+            Span::At(at) => self.rows(keys, at).await,
+            Span::Period(since, until) => self.period(keys, since, until).await,
+        }
     }
 
     pub(crate) async fn of_archive(source: ArchiveSource, zone: Zone) -> Result<Self, Failure> {
@@ -125,7 +154,7 @@ impl Reader {
     }
 
     async fn last_block(&mut self, when: When) -> Result<Sequence, Failure> {
-        let edge = if matches!(when, When::Day(_)) {
+        let edge = if matches!(when, When::Month(_) | When::Day(_)) {
             format!("the end of {when}")
         } else {
             when.to_string()

@@ -42,7 +42,7 @@ pub(crate) struct HistoryCommand {
     #[arg(long)]
     deleted: bool,
     /// This many changes at most; 0 is no limit [default: 1000, and no limit in a period]
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", conflicts_with = "proof")]
     limit: Option<u32>,
     #[command(flatten)]
     typed: Typed,

@@ -5,6 +5,7 @@ pub(crate) mod block;
 pub(crate) mod browsing;
 mod document;
 pub(super) mod evidence;
+mod extract;
 pub(super) mod facts;
 pub(crate) mod history;
 mod period;

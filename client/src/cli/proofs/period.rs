@@ -13,7 +13,8 @@ use crate::cli::copies::copy_source::{CopySource, Decryption};
 use crate::cli::copies::destination::Destination;
 use crate::cli::output::{Failure, Format, json_line, note, print_json, warn};
 use crate::cli::past::{
-    ChangeLine, Opener, PastOptions, Reader, SelectionLines, SpooledText, When, copy,
+    ChangeLine, Opener, PastOptions, ProofOptions, Reader, SelectionLines, Span, SpooledText, When,
+    copy,
 };
 
 /// The options of `history` that ask for a period.
@@ -22,10 +23,10 @@ pub(super) struct Period {
     /// The changes of all keys that start with KEY
     #[arg(long)]
     prefix: bool,
-    /// From the start of this day (2026-03-01), this time (2026-03-01T09:00) or block:N on [default: the first block]
+    /// From the start of this month (2026-03), this day (2026-03-01), this time (2026-03-01T09:00) or block:N on [default: the first block]
     #[arg(long, value_name = "WHEN", value_parser = When::parse)]
     since: Option<When>,
-    /// Up to the end of this day, this time or block:N [default: now]
+    /// Up to the end of this month, this day, this time or block:N [default: now]
     #[arg(long, value_name = "WHEN", value_parser = When::parse)]
     until: Option<When>,
     /// The file to write in place of a table; - is standard output
@@ -44,17 +45,20 @@ pub(super) struct Period {
     past: PastOptions,
     #[command(flatten)]
     decryption: Decryption,
+    #[command(flatten)]
+    proof: ProofOptions,
 }
 
 impl Period {
     pub(super) fn is_given(&self) -> Result<bool, Failure> {
-        let Self { prefix, since, until, out, observer, past, decryption, .. } = self;
+        let Self { prefix, since, until, out, observer, past, decryption, proof, .. } = self;
         let is_given = *prefix
             || since.or(*until).is_some()
             || out.is_some()
             || observer.is_some()
             || past.names_archive()
-            || decryption.decrypt;
+            || decryption.decrypt
+            || proof.are_given();
         if !is_given && past.are_given() {
             return Err(Failure::invalid("--zone needs a period, such as --since 2026-03-01"));
         }
@@ -67,6 +71,11 @@ impl Period {
         key: Vec<u8>,
         limit: Option<u32>,
     ) -> Result<ExitCode, Failure> {
+        if self.proof.are_given() {
+            let time =
+                (Span::Period(self.since, self.until), self.past.zone_of_extract(self.observer)?);
+            return self.proof.run(common, (key, self.prefix), time, &self.decryption).await;
+        }
         let keys = if self.prefix { KeyRange::prefix(key) } else { KeyRange::key(key) };
         let destination =
             self.out.as_ref().map(|it| Destination::new(it, self.layout)).transpose()?;

@@ -7,19 +7,21 @@ use conclave_protocol::membership::Genesis;
 use conclave_protocol::receipt::{
     AnyReceipt, Demand, Facts, Receipt, SignerCount, VerifiedReceipt,
 };
-use conclave_verdict::{Place, Verified, demand, fault_of_age};
+use conclave_protocol::types::Timestamp;
+use conclave_verdict::{Place, demand, fault_of_age};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::document::Document;
+use super::extract::{self, SheetOptions};
 use super::facts;
 use super::receipt_check::CheckReceipt;
 use super::receipt_endorse::Endorse;
 use super::receipt_get::GetReceipt;
-use super::receipt_reading::{not_proven, verify};
+use super::receipt_reading::{Input, not_proven, verify, verify_input};
 use crate::cli::common::{Common, require_proofs};
-use crate::cli::output::{Failure, Format, print, print_json};
+use crate::cli::output::{Failure, Format, note, print, print_json};
 
 /// Arguments of `receipt`.
 #[derive(Debug, Args)]
@@ -32,7 +34,7 @@ pub(crate) struct ReceiptCommand {
 enum Action {
     /// Fetches the receipt of a version of a key from a running cluster or an archive; it shows the whole transaction
     Get(GetReceipt),
-    /// Checks a receipt or a disclosure offline; exits 0 only if it proves what it says
+    /// Checks a receipt, a disclosure or an extract offline; exits 0 only if it proves what it says
     Verify(Verify),
     /// Adds the attestations of all voters to a receipt, for a verifier that demands more signers
     Endorse(Endorse),
@@ -42,7 +44,7 @@ enum Action {
 
 #[derive(Debug, Args)]
 struct Verify {
-    /// The receipt, as `--receipt`, `receipt get` or `get --proof` wrote it
+    /// The receipt, as `--receipt`, `receipt get` or `--proof` wrote it
     receipt: PathBuf,
     /// The cluster's genesis file, from somebody you trust
     #[arg(long, value_name = "FILE")]
@@ -62,6 +64,8 @@ struct Verify {
     /// Refuses a receipt that does not identify this file, by its SHA-256 or its content
     #[arg(long, value_name = "FILE")]
     document: Option<PathBuf>,
+    #[command(flatten)]
+    sheet: SheetOptions,
 }
 
 impl ReceiptCommand {
@@ -74,42 +78,70 @@ impl ReceiptCommand {
         };
         let genesis = genesis::load(&verify.genesis)?;
         require_proofs(&genesis, "receipts")?;
-        let checked = verify.check(&genesis).and_then(|verified| {
-            let document = verify.document.as_deref().map(|it| Document::confirmed(it, &verified));
-            Ok((document.transpose()?, verified))
-        });
-        match (checked, common.format(Format::Simple)) {
-            (Ok((document, verified)), Format::Json) => {
-                print((facts::json_with(&verified, document.as_ref()) + "\n").as_bytes())?
-            }
-            (Ok((document, verified)), Format::Simple | Format::Table) => {
-                print(facts::text_with(&verified, document.as_ref()).as_bytes())?
-            }
-            (Err(failure), Format::Json) if failure.code == ExitCode::Error => {
+        let is_json = common.format(Format::Simple) == Format::Json;
+        match verify.check(common, &genesis, is_json) {
+            Ok(text) => print(text.as_bytes()).map(|()| ExitCode::Ok),
+            Err(failure)
+                if is_json
+                    && failure.code == ExitCode::Error
+                    && !verify.sheet.takes_standard_output() =>
+            {
                 print_json(&json!({"proven": false, "reason": failure.message}))?;
-                return Err(failure);
+                Err(failure)
             }
-            (Err(failure), _) => return Err(failure),
+            Err(failure) => Err(failure),
         }
-        Ok(ExitCode::Ok)
     }
 }
 
 impl Verify {
-    fn check<'a>(&self, genesis: &'a Genesis) -> Result<Verified<'a>, Failure> {
+    /// Returns the text to print.
+    fn check(&self, common: &Common, genesis: &Genesis, is_json: bool) -> Result<String, Failure> {
         let demand = demand(self.signers, &self.signed_by, genesis)
             .map_err(|error| Failure::invalid(error.to_string()))?;
         let pins: Result<Vec<_>, _> = self.pin.iter().map(|path| read_pin(path, genesis)).collect();
-        let verified = verify(&self.receipt, genesis, &pins?, &demand)?;
+        let (pins, input) = (pins?, Input::open(&self.receipt)?);
+        if input.is_extract() {
+            if self.document.is_some() {
+                return Err(Failure::invalid(
+                    "--document needs a receipt; look for the document's SHA-256 in the sheet that --out makes of this extract",
+                ));
+            }
+            let (verified, sheet) = extract::verify(input, (genesis, &pins, &demand), &self.sheet)?;
+            self.check_age(verified.time(), genesis)?;
+            sheet.map(|it| common.block_on(it.save(&verified))).transpose()?;
+            return Ok(match (self.sheet.takes_standard_output(), is_json) {
+                (true, _) => {
+                    note(&verified.verdict());
+                    String::new()
+                }
+                (_, true) => format!("{}\n", verified.to_json()),
+                (_, false) => extract::text(&verified),
+            });
+        }
+        if self.sheet.are_given() {
+            return Err(Failure::invalid(
+                "--out saves the rows of an extract, and this file is not one",
+            ));
+        }
+        let verified = verify_input(input, genesis, &pins, &demand)?;
+        self.check_age(Place::of(&verified.facts).timestamp, genesis)?;
+        let document =
+            self.document.as_deref().map(|it| Document::confirmed(it, &verified)).transpose()?;
+        Ok(if is_json {
+            facts::json_with(&verified, document.as_ref()) + "\n"
+        } else {
+            facts::text_with(&verified, document.as_ref())
+        })
+    }
+
+    fn check_age(&self, time: Timestamp, genesis: &Genesis) -> Result<(), Failure> {
         let now = UNIX_EPOCH.elapsed().unwrap_or_default();
         let window = Duration::from_millis(genesis.limits.clock_window_ms);
-        let time = Place::of(&verified.facts).timestamp;
-        match self.max_age.and_then(|age_max| fault_of_age(time, now, age_max, window)) {
-            Some(why) => {
-                Err(Failure::new(ExitCode::Error, format!("{} {why}", self.receipt.display())))
-            }
-            None => Ok(verified),
-        }
+        let fault = self.max_age.and_then(|age_max| fault_of_age(time, now, age_max, window));
+        fault.map_or(Ok(()), |why| {
+            Err(Failure::new(ExitCode::Error, format!("{} {why}", self.receipt.display())))
+        })
     }
 }
 

@@ -1,4 +1,4 @@
-//! Checks the past at two drawn heights: the rows against an execution of the blocks, and the changes against the rows.
+//! Checks the past at two drawn heights: the rows against an execution of the blocks, and the changes against the rows. The present voters then sign both as extracts.
 
 use super::member::Role;
 use super::verdict::{Verdict, require, run_at_length};
@@ -56,6 +56,21 @@ pub(super) fn check(world: &World) -> Verdict {
     require(apply(first, changes) == second, || {
         format!("the changes after block {earlier} do not lead to the keys at block {later}")
     })?;
+
+    let signed = [
+        (format!("export '' --at block:{later}"), second.len()),
+        (format!("history '' --prefix --since block:{} --until block:{later}", earlier + 1), count),
+    ];
+    for (words, expected) in signed {
+        let script = format!(
+            "conclave --home client --timeout 10m {words} --proof past.extract
+            conclave receipt verify past.extract --genesis exchange/genesis.toml -w json"
+        );
+        let facts = run_at_length(world, &world.organization(HARBOR).workstation, &script)?.json();
+        require(facts["count"] == expected, || {
+            format!("the extract of `{words}` lacks some of {expected} rows: {facts}")
+        })?;
+    }
 
     let executed = run_at_length(
         world,

@@ -1,25 +1,29 @@
 //! Checks the auditor's files as `conclave receipt verify` and `conclave token verify` do.
 
+use conclave_config::Attribution;
 use conclave_config::date;
 use conclave_config::genesis::{self, fingerprint};
 use conclave_protocol::kv::call::Revision;
 use conclave_protocol::lock::{Fence, VerifiedToken, claimed_in};
 use conclave_protocol::membership::Genesis;
+use conclave_protocol::receipt::extract::ExtractError;
 use conclave_protocol::receipt::{
     AnyReceipt, Demand, DemandError, Facts, RECEIPT_BYTES_MAX, ReceiptError, SignerCount,
 };
 use conclave_protocol::types::Timestamp;
-use conclave_verdict::{Place, Verdict, Verified, demand, fault_of_age, require_proofs, text_of};
+use conclave_verdict::{
+    ExtractRows, Place, Verdict, Verified, demand, fault_of_age, require_proofs, text_of,
+};
 use data_encoding::HEXLOWER;
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 use std::path::Path;
 use std::time::Duration;
 
-use crate::document;
 use crate::records::{self, Records};
-use crate::report::{PageReport, ReportState, Section, Span, spans, visible};
+use crate::report::{Line, PageReport, ReportState, Section, Span, quoted, spans, visible};
 use crate::signers;
+use crate::{document, extract};
 
 /// The contents of the chosen files.
 #[derive(Default)]
@@ -44,6 +48,10 @@ pub(crate) struct Form {
     max_age_s: String,
     lock: String,
     at_least: String,
+    /// The field of an extract's rows to add up.
+    sum: String,
+    /// Whether the auditor has asked for the sheet of an extract.
+    saves: bool,
     now_ms: u64,
 }
 
@@ -55,6 +63,18 @@ const ASK_AGAIN: &str = "Ask the sender for the original file, as an attachment.
 const TOO_LARGE: NotProvenCause = NotProvenCause(
     "the file has more than 64 MiB, which no receipt has",
     "Choose the receipt, a small file whose name usually ends in .json.",
+);
+const LARGE_EXTRACT: NotProvenCause = NotProvenCause(
+    "the extract has more than 256 MiB, which is too much for a browser",
+    "Check it with the command conclave receipt verify, or ask for several shorter ones.",
+);
+const ALTERED_EXTRACT: NotProvenCause = NotProvenCause(
+    "the extract was damaged, cut off or altered",
+    "Ask the sender for the original file, as an attachment.",
+);
+const SUPERSEDED: NotProvenCause = NotProvenCause(
+    "the members have changed since they signed the extract",
+    "Ask the sender for a new extract of the same date.",
 );
 const NO_RECEIPT: NotProvenCause =
     NotProvenCause("the file is not a receipt, or is damaged or cut off", ASK_AGAIN);
@@ -123,11 +143,15 @@ fn prove(files: &Files, form: &Form, genesis: &Genesis) -> Result<PageReport, Fa
     if form.receipt.is_empty() {
         return Ok(PageReport::default());
     }
+    let read_pin = || (!form.pin.is_empty()).then(|| read_pin(&files.pin, genesis)).transpose();
+    if extract::is_in(&files.receipt) {
+        return prove_extract(files, form, genesis, read_pin()?.as_slice(), is_compared);
+    }
     if files.receipt.len() > RECEIPT_BYTES_MAX {
         return Err(TOO_LARGE.with(""));
     }
     let text = text_of(&files.receipt).map_err(|why| NO_RECEIPT.with(why))?;
-    let pin = (!form.pin.is_empty()).then(|| read_pin(&files.pin, genesis)).transpose()?;
+    let pin = read_pin()?;
     let verified = verify(&text, form, genesis, pin.as_slice())?;
     let token = token(&verified, form, genesis, pin.as_ref())?;
     let verdict = if token.is_some() { Verdict::Held } else { verified.verdict() };
@@ -136,36 +160,83 @@ fn prove(files: &Files, form: &Form, genesis: &Genesis) -> Result<PageReport, Fa
     let mentions = (!form.document.is_empty()).then(|| verified.mentions(hash));
     sections.extend(mentions.iter().map(|it| document::section(&form.document, &hash, it)));
 
+    let ([subject, outcome], signers) = (verdict.words(), Vec::from_iter(verified.signers()));
+    let fact = spans![subject, Span::Strong(outcome)];
+    let mut weighed = signers::weighed(
+        &signers,
+        verified.file.voters(genesis).expect("the file was verified").len(),
+    );
+    let replaced = verified.replaced_signers(pin.as_slice());
+    weighed.extend(replaced.map(|warning| spans![Span::Alarm("Warning: "), warning, "."]));
+    Ok(PageReport {
+        state: if verdict.is_in_vain() { ReportState::Refusal } else { ReportState::Proven },
+        headline: headline(is_compared, fact, &signers, mentions.is_some_and(|it| it.is_empty())),
+        is_compared,
+        sections,
+        account: account + &checked(files, form),
+        signers: weighed,
+        limits: records::limits(verdict),
+        ..PageReport::default()
+    })
+}
+
+fn prove_extract(
+    files: &Files,
+    form: &Form,
+    genesis: &Genesis,
+    pins: &[AnyReceipt],
+    is_compared: bool,
+) -> Result<PageReport, Failure> {
+    if files.receipt.len() > extract::BYTES_MAX {
+        return Err(LARGE_EXTRACT.with(""));
+    }
+    if !form.lock.is_empty() || !form.at_least.trim().is_empty() {
+        return Err(NO_TOKEN.with("it is an extract"));
+    }
+    let rows = ExtractRows::open(&files.receipt[..], genesis, pins, &demanded(form, genesis)?)?;
+    let (verified, report) = extract::read(rows, form.sum.trim(), form.saves)?;
+    check_age(verified.time(), form, genesis)?;
+    let ([before, after], signers) = (verified.claim(), Vec::from_iter(verified.signers()));
+    let fact = spans![before, quoted(&verified.scope.key), after];
+    Ok(PageReport {
+        state: ReportState::Proven,
+        headline: headline(is_compared, fact, &signers, !form.document.is_empty()),
+        is_compared,
+        account: report.account + &checked(files, form),
+        signers: signers::weighed(&signers, verified.voters),
+        ..report
+    })
+}
+
+fn headline(
+    is_compared: bool,
+    fact: Line,
+    signers: &[Attribution<'_>],
+    lacks_document: bool,
+) -> [Line; 3] {
     let condition = if is_compared {
         "For the ledger whose fingerprint you have compared,"
     } else {
         "If a member you trust confirms this ledger’s fingerprint,"
     };
-    let [subject, outcome] = verdict.words();
     let mut end = spans!["on the word of "];
-    end.extend(signers::listed(&verified));
-    if mentions.is_some_and(|it| it.is_empty()) {
+    end.extend(signers::listed(signers));
+    if lacks_document {
         end.extend(spans![", ", Span::Alarm("but it proves nothing about your document")]);
     }
     end.push(".".into());
-    Ok(PageReport {
-        state: if verdict.is_in_vain() { ReportState::Refusal } else { ReportState::Proven },
-        headline: [
-            spans![condition],
-            spans!["it is proven that ", subject, Span::Strong(outcome), ","],
-            end,
-        ],
-        fingerprint: None,
-        is_compared,
-        sections,
-        account: format!(
-            "{account}checked at: {}\nSHA-256 of the file: {}\n",
-            date(Timestamp(form.now_ms)),
-            HEXLOWER.encode(&Sha256::digest(&files.receipt))
-        ),
-        signers: signers::weighed(&verified, genesis, pin.as_slice()),
-        limits: records::limits(verdict),
-    })
+    [
+        spans![condition],
+        spans!["it is proven that "].into_iter().chain(fact).chain(spans![","]).collect(),
+        end,
+    ]
+}
+
+/// The last lines of the whole record.
+fn checked(files: &Files, form: &Form) -> String {
+    let (now, hash) =
+        (date(Timestamp(form.now_ms)), HEXLOWER.encode(&Sha256::digest(&files.receipt)));
+    format!("checked at: {now}\nSHA-256 of the file: {hash}\n")
 }
 
 /// Whether the whole fingerprint was typed. Its right beginning is no failure, since the auditor may still be typing.
@@ -191,17 +262,21 @@ fn verify<'a>(
     genesis: &'a Genesis,
     pins: &[AnyReceipt],
 ) -> Result<Verified<'a>, Failure> {
+    let verified = Verified::of(text, genesis, pins, &demanded(form, genesis)?)?;
+    check_age(Place::of(&verified.facts).timestamp, form, genesis).map(|()| verified)
+}
+
+fn demanded(form: &Form, genesis: &Genesis) -> Result<Demand, DemandError> {
     let count = (!form.signers.is_empty()).then_some(SignerCount::Quorum);
     let signer = Some(form.signed_by.trim().to_owned()).filter(|it| !it.is_empty());
-    let verified = Verified::of(text, genesis, pins, &demand(count, signer.as_slice(), genesis)?)?;
+    demand(count, signer.as_slice(), genesis)
+}
+
+fn check_age(time: Timestamp, form: &Form, genesis: &Genesis) -> Result<(), Failure> {
     let [now, window] = [form.now_ms, genesis.limits.clock_window_ms].map(Duration::from_millis);
-    let time = Place::of(&verified.facts).timestamp;
-    match number(&form.max_age_s)?
-        .and_then(|it| fault_of_age(time, now, Duration::from_secs(it), window))
-    {
-        Some(why) => Err(DEMAND.with(format!("it {why}"))),
-        None => Ok(verified),
-    }
+    let fault = number(&form.max_age_s)?
+        .and_then(|it| fault_of_age(time, now, Duration::from_secs(it), window));
+    fault.map_or(Ok(()), |why| Err(DEMAND.with(format!("it {why}"))))
 }
 
 /// The lock and its token, if the file is a token file or the auditor demands a token.
@@ -241,6 +316,19 @@ impl From<DemandError> for Failure {
             DemandError::Receipt(ReceiptError::Pin { .. }) => CONTRADICTS,
             DemandError::Receipt(_) => ALTERED,
             _ => DEMAND,
+        };
+        cause.with(error)
+    }
+}
+
+impl From<ExtractError> for Failure {
+    fn from(error: ExtractError) -> Self {
+        let cause = match &error {
+            ExtractError::Cluster { .. } => OTHER_LEDGER,
+            ExtractError::Superseded => SUPERSEDED,
+            ExtractError::Pin => CONTRADICTS,
+            ExtractError::Demand(_) => DEMAND,
+            _ => ALTERED_EXTRACT,
         };
         cause.with(error)
     }

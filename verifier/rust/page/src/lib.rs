@@ -9,9 +9,11 @@
 
 mod checking;
 mod document;
+mod extract;
 mod records;
 mod report;
 mod signers;
+mod sum;
 
 use checking::Files;
 use conclave_protocol::receipt::RECEIPT_BYTES_MAX;
@@ -20,6 +22,7 @@ use std::cell::RefCell;
 
 thread_local! {
     static BUFFER: RefCell<Vec<u8>> = RefCell::default();
+    static SHEET: RefCell<Vec<u8>> = RefCell::default();
     static FILES: RefCell<Files> = RefCell::default();
 }
 
@@ -43,7 +46,12 @@ pub extern "C" fn append(file: usize) -> bool {
             return true;
         };
         bytes.extend(BUFFER.take());
-        bytes.len() <= RECEIPT_BYTES_MAX
+        bytes.len()
+            <= if file == 0 && extract::is_in(bytes) {
+                extract::BYTES_MAX
+            } else {
+                RECEIPT_BYTES_MAX
+            }
     })
 }
 
@@ -53,7 +61,17 @@ pub extern "C" fn append(file: usize) -> bool {
 pub extern "C" fn check() -> usize {
     BUFFER.with_borrow_mut(|bytes| {
         let form = serde_json::from_slice(bytes).expect("the page's own JSON");
-        *bytes = serde_json::to_vec(&checking::check(&FILES.take(), &form)).expect("plain fields");
+        let mut report = checking::check(&FILES.take(), &form);
+        SHEET.set(std::mem::take(&mut report.sheet));
+        *bytes = serde_json::to_vec(&report).expect("plain fields");
         bytes.len()
     })
+}
+
+/// Replaces the buffer by the sheet that the check has made, and returns its length. That is 0 if it has made none.
+#[expect(unsafe_code, reason = "an export")]
+#[unsafe(no_mangle)]
+pub extern "C" fn sheet() -> usize {
+    BUFFER.set(SHEET.take());
+    BUFFER.with_borrow(Vec::len)
 }

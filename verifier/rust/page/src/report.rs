@@ -22,6 +22,11 @@ pub(crate) struct PageReport {
     pub(crate) signers: Vec<Line>,
     /// What the file does not prove.
     pub(crate) limits: Vec<&'static str>,
+    /// Whether the file is an extract, whose rows can be added up and saved.
+    pub(crate) has_rows: bool,
+    /// Those rows as CSV, if the form asks for them.
+    #[serde(skip)]
+    pub(crate) sheet: Vec<u8>,
 }
 
 #[derive(Clone, Copy, Default, Serialize)]

@@ -1,4 +1,4 @@
-// The card with the rows of an application's tables, now or at a date, and their export for a spreadsheet.
+// The card with the rows of an application's tables, now or at a date, and their export for a spreadsheet or an auditor.
 
 import { call } from "./api.js";
 import { download, fill, foreign, h, icon } from "./dom.js";
@@ -36,7 +36,9 @@ export function rowsCard() {
   const [grid, status] = [h(".sheet", { tabindex: 0, role: "region", "aria-label": "Grid" }), h("span.soft", { role: "status" })];
   const saved = h("span.soft", { role: "status" });
   const tools = h(".row.sheet-tools", table, h("label", "Key begins with", filter), h("label", "As of (YYYY-MM-DD)", at),
-    h("label", decrypts, "Decrypt sealed inputs"), h("button.end.refresh", { onclick: restart }, "Refresh"), h("button.main", { onclick: save }, "Download as CSV"));
+    h("label", decrypts, "Decrypt sealed inputs"), h("button.end.refresh", { onclick: restart }, "Refresh"),
+    h("button.extract", { onclick: () => save(true), title: "A signed file that proves these rows to an auditor. It opens no sealed value" }, "Download an extract"),
+    h("button.main", { onclick: () => save(false) }, "Download as CSV"));
   const frame = card("tabled", tools, grid, h(".row.sheet-tools", status, saved, back, next));
   const [newest, say] = [newestOnly(), text => fill(status, foreign(text))];
   const report = text => fill(saved, foreign(text));
@@ -103,21 +105,23 @@ export function rowsCard() {
     }
   }
 
-  /** Saves all pages of what the grid shows. */
-  async function save() {
+  /** Saves all pages of what the grid shows, as a sheet or as an extract. */
+  async function save(isExtract) {
     // The click may be what ends the typing, so the grid first catches up with the controls.
     await reading;
     if (table.value && JSON.stringify(choice()) !== JSON.stringify(shown?.choice)) restart();
     await reading;
     if (!shown) return;
     const { asked, height } = shown;
-    const name = `${fileName(`${asked.prefix} ${asked.filter} block ${height}`)}.csv`;
+    const name = `${fileName(`${asked.prefix} ${asked.filter} block ${height}`)}.${isExtract ? "extract" : "csv"}`;
     report("Exporting…");
     try {
-      const response = await call("tables/export", asked);
+      // An extract proves a date only if it names one.
+      const at = /^(now)?$/i.test(shown.choice.at.trim()) ? `block:${height}` : shown.choice.at;
+      const response = await (isExtract ? call("tables/extract", { ...asked, at }) : call("tables/export", asked));
       const remarks = decodeURIComponent(response.headers.get("conclave-remarks") ?? "");
       download(name, await response.blob());
-      report(`Saved ${name}${remarks && `; ${remarks}`}.`);
+      report(isExtract ? `Saved ${name}. ${remarks}` : `Saved ${name}${remarks && `; ${remarks}`}.`);
     } catch (error) {
       report(error.message);
     }

@@ -2,6 +2,7 @@
 
 mod applications;
 mod events;
+mod extract;
 mod ledger;
 mod pages;
 mod parameters;
@@ -17,7 +18,7 @@ use conclave_client_lib::Client;
 use conclave_client_lib::browse::HistoryCursor;
 use conclave_etcd::{EventStream, OwnResponse, OwnRoutes, Route};
 use conclave_protocol::applications::RequestKind;
-use conclave_protocol::receipt::RECEIPT_BYTES_MAX;
+use conclave_protocol::receipt::{Demand, RECEIPT_BYTES_MAX};
 use conclave_protocol::types::{RequestPosition, Sequence};
 use conclave_verdict::demand;
 use futures_util::future::BoxFuture;
@@ -36,6 +37,9 @@ const LARGE_MAX: usize = 4;
 
 /// The most receipts and proofs that are fetched at once. Each has one request or value, and may wait for a checkpoint.
 const PROVING_MAX: usize = 64;
+
+/// The most extracts that are made or sent at once. Each is a temporary file that may be as large as the ledger.
+const EXTRACTS_MAX: usize = 2;
 
 /// The most present values of single keys that are read at once.
 const SINGLE_MAX: usize = 64;
@@ -59,6 +63,7 @@ pub(super) struct Api {
     streams: Arc<Semaphore>,
     allows_calls: bool,
     large: Arc<Semaphore>,
+    extracts: Arc<Semaphore>,
     proving: Arc<Semaphore>,
     single: Arc<Semaphore>,
 }
@@ -110,6 +115,7 @@ impl Api {
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
             allows_calls,
             large: Arc::new(Semaphore::new(LARGE_MAX)),
+            extracts: Arc::new(Semaphore::new(EXTRACTS_MAX)),
             proving: Arc::new(Semaphore::new(PROVING_MAX)),
             single: Arc::new(Semaphore::new(SINGLE_MAX)),
         }
@@ -167,6 +173,16 @@ impl Api {
                 let asked = past::PastPageRequest::period(&mut query)?;
                 reading("changes", move |_| self.past(asked))
             }
+            ["extract"] => {
+                let request = self.extract_request(&mut query)?;
+                let respond = async { self.extract(request).await.unwrap_or_else(Problem::into) };
+                Route {
+                    method: "extract",
+                    body_bytes_max: 0,
+                    writes: None,
+                    handler: Box::new(|_| Box::pin(respond)),
+                }
+            }
             ["history"] if query.has("prefix") => {
                 return Err(ProblemKind::Malformed
                     .because("the history of a prefix is at /conclave/v1/changes"));
@@ -196,9 +212,7 @@ impl Api {
                 reading("proof", |_| self.proof(key))
             }
             ["verify"] => {
-                let count = query.parsed("signers", "quorum", |text| text.parse().ok())?;
-                let demand = demand(count, &query.texts("signed_by")?, self.client.genesis())
-                    .map_err(|error| ProblemKind::Malformed.because(error))?;
+                let demand = self.demand(&mut query)?;
                 Route {
                     body_bytes_max: RECEIPT_BYTES_MAX,
                     ..reading("verify", |file| self.verify(file, demand))
@@ -214,6 +228,12 @@ impl Api {
             }
         };
         query.finish().map(|()| route)
+    }
+
+    fn demand(&self, query: &mut Parameters<'_>) -> Result<Demand, Problem> {
+        let count = query.parsed("signers", "quorum", |text| text.parse().ok())?;
+        demand(count, &query.texts("signed_by")?, self.client.genesis())
+            .map_err(|error| ProblemKind::Malformed.because(error))
     }
 }
 

@@ -22,14 +22,8 @@ pub(super) struct Paging {
 
 impl Paging {
     pub(super) fn of(query: &mut Parameters<'_>) -> Result<Self, Problem> {
-        let keys = match (query.bytes("key"), query.bytes("prefix")) {
-            (Some(key), None) => KeyRange::key(key),
-            (None, Some(prefix)) => KeyRange::prefix(prefix),
-            _ => {
-                return Err(ProblemKind::Malformed
-                    .because("give either the parameter key or the parameter prefix"));
-            }
-        };
+        let (key, is_prefix) = query.key_or_prefix()?;
+        let keys = if is_prefix { KeyRange::prefix(key) } else { KeyRange::key(key) };
         // Most callers want the whole list, and each page costs a round trip to the replicas.
         let limit = query.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT_MAX);
         let after = query.parsed("after", "the `next` of the page before", |text| {

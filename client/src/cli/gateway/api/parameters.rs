@@ -26,6 +26,16 @@ impl<'a> Parameters<'a> {
         key.ok_or_else(|| ProblemKind::Malformed.because("the parameter key is missing"))
     }
 
+    /// The parameter `key` or `prefix`, and whether it is the second.
+    pub(super) fn key_or_prefix(&mut self) -> Result<(Vec<u8>, bool), Problem> {
+        match (self.bytes("key"), self.bytes("prefix")) {
+            (Some(key), None) => Ok((key, false)),
+            (None, Some(prefix)) => Ok((prefix, true)),
+            _ => Err(ProblemKind::Malformed
+                .because("give either the parameter key or the parameter prefix")),
+        }
+    }
+
     /// A key or a prefix may have any bytes.
     pub(super) fn bytes(&mut self, name: &str) -> Option<Vec<u8>> {
         Some(percent_decode_str(&self.take(name)?.replace('+', " ")).collect())

@@ -12,7 +12,7 @@ use super::pages::{Paging, WRONG_AFTER, next_text};
 use super::parameters::Parameters;
 use super::problem::{Problem, ProblemKind};
 use crate::cli::output::Failure;
-use crate::cli::past::{ChangeLine, Opener, Reader, When, Zone};
+use crate::cli::past::{ChangeLine, Opener, Reader, Span, When, Zone};
 
 /// A response ends early at so many bytes of keys and values, or after this time.
 const BYTES_MAX: usize = 4 << 20;
@@ -29,11 +29,6 @@ pub(super) struct PastPageRequest {
 
 /// The height that the first page has found, which keeps `now` from moving, and where the next page begins.
 type After = (Sequence, Cursor);
-
-enum Span {
-    At(When),
-    Period(Option<When>, Option<When>),
-}
 
 impl PastPageRequest {
     pub(super) fn rows(query: &mut Parameters<'_>) -> Result<Self, Problem> {
@@ -62,10 +57,7 @@ impl PastPageRequest {
     ) -> Result<Selection, Failure> {
         let Self { paging: Paging { keys, .. }, span, .. } = self;
         let Some((height, cursor)) = after else {
-            return match span {
-                Span::At(at) => reader.rows(keys, at).await,
-                Span::Period(since, until) => reader.period(keys, since, until).await,
-            };
+            return reader.select(keys, span).await;
         };
         let (whole, end) = match span {
             Span::At(at) => (Selection::Rows { keys, at: height }, Some(at)),
@@ -118,7 +110,7 @@ impl Api {
     }
 }
 
-fn problem(Failure { code, message, .. }: Failure) -> Problem {
+pub(super) fn problem(Failure { code, message, .. }: Failure) -> Problem {
     let cause = if code == ExitCode::InvalidInput {
         ProblemKind::Malformed
     } else if code == ExitCode::Error {
