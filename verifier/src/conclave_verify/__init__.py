@@ -1,14 +1,17 @@
-"""Verifies Conclave's receipts, proofs, disclosures and fencing tokens offline, on its own.
+"""Verifies Conclave's receipts, proofs, disclosures, extracts and fencing tokens offline.
 
 All trust comes from a `Genesis`. `verify_receipt` returns a `ProvenRequest`, which `contents`
 decodes, or a `ProvenValue`. `verify_token` returns a `ProvenToken`. Both raise `NotProvenError`
-for any other file. A `Demand` asks for more signers. Each module names its section of
+for any other file. A `Demand` asks for more signers. `verify_extract` passes each `Change` of an
+extract to a function, such as that of a `Sheet`. Each module names its section of
 docs/reference/formats.md.
 """
 
+from .changes import Change
 from .contents import contents
 from .demands import Demand
-from .errors import GenesisError, NotProvenError, UnknownSignerError
+from .errors import GenesisError, NotProvenError, TooWideError, UnknownSignerError
+from .extracts import ProvenExtract, verify_extract
 from .facts import (
     Application,
     Disclosed,
@@ -20,10 +23,12 @@ from .facts import (
     ProvenValue,
 )
 from .genesis import Genesis
+from .sheet import Sheet
 from .verify import verify_receipt, verify_token
 
 __all__ = [
     "Application",
+    "Change",
     "Demand",
     "Disclosed",
     "DisclosedInput",
@@ -32,11 +37,15 @@ __all__ = [
     "GenesisError",
     "NotProvenError",
     "Proven",
+    "ProvenExtract",
     "ProvenRequest",
     "ProvenToken",
     "ProvenValue",
+    "Sheet",
+    "TooWideError",
     "UnknownSignerError",
     "contents",
+    "verify_extract",
     "verify_receipt",
     "verify_token",
 ]

@@ -4,9 +4,11 @@ import argparse
 import os
 import re
 import sys
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+import tempfile
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from functools import partial
+from io import BufferedReader
 from pathlib import Path
 from typing import TypeVar
 
@@ -14,14 +16,20 @@ from . import report
 from .contents import Fields
 from .demands import Demand
 from .document import FILE_BYTES_MAX
-from .errors import GenesisError, NotProvenError, UnknownSignerError
+from .errors import GenesisError, NotProvenError, TooWideError, UnknownSignerError
+from .extracts import FORMAT_PREFIX, ProvenExtract, verify_extract
 from .facts import Proven
 from .genesis import Genesis
+from .sheet import Sheet
 from .verify import verify_receipt, verify_token
 
 T = TypeVar("T")
 
 _UNITS_MS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000}
+
+
+class _SheetError(Exception):
+    """The sheet cannot be saved. The message is one line."""
 
 
 def main(words: Sequence[str] | None = None) -> int:
@@ -36,7 +44,7 @@ def main(words: Sequence[str] | None = None) -> int:
     except GenesisError as error:
         _say(f"error: {options.genesis} is not a usable genesis: {error}")
         return 3
-    except UnknownSignerError as error:
+    except (UnknownSignerError, _SheetError) as error:
         _say(f"error: {error}")
         return 3
     except OSError as error:
@@ -59,8 +67,13 @@ def _run(options: argparse.Namespace) -> Fields:
     pins = [_load(path, receipt) for path in options.pin]
     if options.command == "receipt":
         demand = Demand(options.signers, options.signed_by)
-        check = partial(receipt, pins=pins, max_age_ms=options.max_age, demand=demand)
-        proven = _load(options.file, check)
+        with _opened(options.file) as file:
+            if file.peek(len(FORMAT_PREFIX)).startswith(FORMAT_PREFIX):
+                return report.of_extract(_extract(file, genesis, pins, demand, options), genesis)
+            if options.out:
+                raise _SheetError("--out saves the rows of an extract, and this file is not one")
+            data = file.read(FILE_BYTES_MAX + 1)
+            proven = receipt(data, pins=pins, max_age_ms=options.max_age, demand=demand)
         _warn_of_former_members(proven, pins)
         return report.of_receipt(proven)
     fence = partial(verify_token, at_least=options.at_least, strict=options.strict, pins=pins)
@@ -71,11 +84,48 @@ def _run(options: argparse.Namespace) -> Fields:
     return report.of_token(token)
 
 
+def _extract(
+    file: BufferedReader,
+    genesis: Genesis,
+    pins: Sequence[Proven],
+    demand: Demand,
+    options: argparse.Namespace,
+) -> ProvenExtract:
+    check = partial(verify_extract, pins=pins, max_age_ms=options.max_age, demand=demand)
+    if not options.out:
+        return check(file, genesis)
+    if options.out.suffix.lower() != ".csv":
+        raise _SheetError("--out writes a sheet, so name a file that ends in .csv")
+    with Sheet() as sheet:
+        proven = check(file, genesis, sheet.add)
+        write = partial(sheet.write, accept_incomplete=options.accept_incomplete)
+        try:
+            # The file appears whole or not at all, and only its owner can read it.
+            with tempfile.NamedTemporaryFile(dir=options.out.parent, delete_on_close=False) as out:
+                remarks = write(out, is_period=proven.scope.start is not None)
+                out.close()
+                Path(out.name).replace(options.out)
+        except OSError as error:
+            raise _SheetError(f"cannot write {options.out}: {error.strerror}") from None
+        except TooWideError as error:
+            advice = "leave those fields in the column value with --accept-incomplete"
+            raise _SheetError(f"the extract is genuine, but {error}; {advice}") from None
+    for what, count in remarks.items():
+        _say(f"warning: {what}: {count:,}")
+    return proven
+
+
 def _load[T](path: Path, read: Callable[[bytes], T]) -> T:
-    with path.open("rb") as file:
-        data = file.read(FILE_BYTES_MAX + 1)
+    with _opened(path) as file:
+        return read(file.read(FILE_BYTES_MAX + 1))
+
+
+@contextmanager
+def _opened(path: Path) -> Iterator[BufferedReader]:
+    """Open a file, and name it in a refusal."""
     try:
-        return read(data)
+        with path.open("rb") as file:
+            yield file
     except NotProvenError as error:
         raise NotProvenError(f"{path} is refused: {error}") from None
 
@@ -96,7 +146,7 @@ def _parser() -> argparse.ArgumentParser:
         epilog="Exit codes: 0 proven, 1 refused, 2 wrong usage, 3 unusable input or I/O error.",
     )
     commands = parser.add_subparsers(dest="command", required=True)
-    receipt = commands.add_parser("receipt", help="check a receipt, a proof or a disclosure")
+    receipt = commands.add_parser("receipt", help="check a receipt, a disclosure or an extract")
     token = commands.add_parser("token", help="check a fencing token")
     for command in receipt, token:
         command.add_argument("file", type=Path, help="the file to check")
@@ -108,6 +158,10 @@ def _parser() -> argparse.ArgumentParser:
     receipt.add_argument("--signers", choices=["quorum"], help="refuse fewer signers")
     receipt.add_argument(
         "--signed-by", action="append", default=[], help="demand an organization or a public key"
+    )
+    receipt.add_argument("--out", type=Path, help="save the rows of an extract as CSV")
+    receipt.add_argument(
+        "--accept-incomplete", action="store_true", help="even if several keys lack columns"
     )
     token.add_argument("--lock", type=os.fsencode, required=True, help="the name of the lock")
     token.add_argument("--at-least", type=int, default=0, help="the highest token accepted so far")

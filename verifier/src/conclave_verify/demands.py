@@ -42,7 +42,7 @@ def endorse(
     state_fault = None
     if history.checkpoint is not None:
         voters = history.chain.voters_of(history.checkpoint.header)
-        state_fault = _fault(history.checkpoint.signers, voters, demand, keys)
+        state_fault = fault_of_signers(history.checkpoint.signers, voters, demand, keys)
     if isinstance(proven, ProvenValue):
         require(not attestations.items(MEMBERS_MAX), "no attestation covers a value")
         require(state_fault is None, str(state_fault))
@@ -52,7 +52,9 @@ def endorse(
     attesters = {*further, *(proven.signers if history.is_attested else ())}
     # A receipt without attestations hangs on its checkpoint, whose signers vouch for the block.
     if history.is_attested or state_fault:
-        fault = _fault(list(attesters), history.chain.voters_of(proven.block), demand, keys)
+        fault = fault_of_signers(
+            list(attesters), history.chain.voters_of(proven.block), demand, keys
+        )
         if fault:
             raise NotProvenError(fault if attesters else state_fault)
     by_key = {it.key: it for it in (*further, *proven.signers)}
@@ -75,9 +77,10 @@ def _keys_of(name: str, founders: Sequence[Member]) -> set[bytes]:
     )
 
 
-def _fault(
+def fault_of_signers(
     signers: Sequence[Member], voters: Membership, demand: Demand, keys: dict[str, set[bytes]]
 ) -> str | None:
+    """Say why these signers do not meet a demand, if they do not."""
     needed = {None: 0, "quorum": voters.quorum}[demand.signers]
     if len(signers) < needed:
         return f"{len(signers)} replicas have signed it, and {needed} are demanded"

@@ -1,6 +1,5 @@
 """Disclosures of sealed values (formats.md, "Sealed values")."""
 
-import json
 import re
 from collections import Counter
 from collections.abc import Iterator
@@ -11,10 +10,12 @@ from typing import Any
 
 from .account import ANSWERS, REQUESTS, decode
 from .document import Node
+from .envelopes import as_envelope, commitment_in
 from .errors import NotProvenError, require
 from .facts import Disclosed, DisclosedInput, ProvenRequest, ProvenValue
 from .genesis import Genesis
 from .hashes import digest
+from .json_parts import LEVELS_MAX, is_text, parse
 from .receipts import verify_any
 from .request import Request
 from .shapes import raw_bytes
@@ -26,14 +27,8 @@ DISCLOSURE_FORMAT = "conclave disclosure, version 1"
 INPUT_FORMAT = "conclave disclosure, version 2"
 """The `format` of the disclosure of a sealed input."""
 
-_ENVELOPE_FIELDS = ["about", "by", "prefix", "sealed"]
-_LEVELS_MAX = 128
 _NAME_CHARACTERS_MAX = 100
 _PATHS_MAX = 256
-_MARK = b"\0sealed1"
-_COMMITMENT = slice(40, 72)
-_HEADER_AND_TAG_BYTES = 88
-_PADDING_BYTES = 64
 
 
 def verify_disclosure(file: Node, genesis: Genesis) -> ProvenRequest | ProvenValue:
@@ -43,7 +38,7 @@ def verify_disclosure(file: Node, genesis: Genesis) -> ProvenRequest | ProvenVal
     key, value = file["key"].hex(), file["value"].hex()
     commitment = digest("commitment", file["blinding"].hex(32), key, value)
     require(
-        _commitment(dict(_stored(proven)).get(key, b"")) == commitment,
+        commitment_in(dict(_stored(proven)).get(key, b"")) == commitment,
         "its proof does not show that its key had its value",
     )
     return replace(proven, disclosed=Disclosed(key, value))
@@ -58,7 +53,7 @@ def verify_input(file: Node, genesis: Genesis) -> ProvenRequest | ProvenValue:
     parts = file["blinding"].hex(32), by.encode(), about.encode(), value
     text = dict(_stored(proven)).get(key, b"") if key else _successful_input(proven)
     opened = by, about, digest("call-commitment", *parts)
-    found = (".".join(path) for path, it in _envelopes(_parse(text), ()) if it == opened)
+    found = (".".join(path) for path, it in _envelopes(parse(text), ()) if it == opened)
     paths = tuple(islice(found, _PATHS_MAX))
     require(bool(paths), "its proof does not show an envelope with its labels and its value")
     return replace(proven, disclosed_input=DisclosedInput(key, by, about, value, paths))
@@ -73,48 +68,17 @@ def _successful_input(proven: ProvenRequest | ProvenValue) -> bytes:
     return b""
 
 
-def _parse(text: bytes) -> object:
-    """Parse JSON, with objects as tuples of their fields. Anything else is None."""
-    try:
-        return _load(_without_deep_parts(text.decode()))
-    except ValueError, RecursionError:
-        return None
-
-
-def _load(text: str) -> object:
-    # Numbers do not matter here, and `int` refuses the constants that JSON lacks.
-    return json.loads(text, object_pairs_hook=tuple, parse_int=len, parse_constant=int)
-
-
-def _without_deep_parts(text: str) -> str:
-    """Check each part that is nested too deeply for `json` by itself, and put null in its place."""
-    tokens: list[str] = []
-    starts = []
-    for token in re.findall(r'"(?:[^"\\]|\\.)*"?|[^][{}"]+|.', text, re.DOTALL):
-        tokens.append(token)
-        if token in {"[", "{"}:
-            starts.append(len(tokens) - 1)
-        elif token in {"]", "}"} and starts:
-            start = starts.pop()
-            if len(starts) >= _LEVELS_MAX:
-                _load("".join(tokens[start:]))
-                tokens[start:] = [" null "]
-    return "".join(tokens)
-
-
 def _envelopes(
     value: object, path: tuple[str, ...]
 ) -> Iterator[tuple[tuple[str, ...], tuple[str, str, bytes | None]]]:
     """Yield the path of each envelope, with its labels and its commitment."""
-    if len(path) == _LEVELS_MAX:
+    if len(path) == LEVELS_MAX:
         return
     parts: list[tuple[str, object]] = []
-    if isinstance(value, tuple) and all(_is_text(name) for name, _ in value):
+    if isinstance(value, tuple) and all(is_text(name) for name, _ in value):
         fields = [(name, it) for name, it in value if name != "$opened"]
-        found = dict(fields)
-        is_envelope = sorted(name for name, _ in fields) == _ENVELOPE_FIELDS
-        if is_envelope and all(map(_is_text, found.values())) and _is_hex(found["sealed"]):
-            yield path, (found["by"], found["about"], _commitment(bytes.fromhex(found["sealed"])))
+        if envelope := as_envelope(fields):
+            yield path, envelope
         parts = list(_with_steps(fields))
     elif isinstance(value, list):
         parts = [(str(index), item) for index, item in enumerate(value)]
@@ -133,20 +97,6 @@ def _with_steps(fields: list[tuple[str, object]]) -> Iterator[tuple[str, object]
     for step, (_, value) in zip(steps, fields, strict=True):
         seen[step] += 1
         yield f"{step}#{seen[step]}" if counts[step] > 1 else step, value
-
-
-def _is_text(value: object) -> bool:
-    return isinstance(value, str) and not re.search(r"[\ud800-\udfff]", value)
-
-
-def _is_hex(text: str) -> bool:
-    return len(text) % 2 == 0 and not re.search("[^0-9a-fA-F]", text)
-
-
-def _commitment(stored: bytes) -> bytes | None:
-    padded = len(stored) - _HEADER_AND_TAG_BYTES
-    is_envelope = stored.startswith(_MARK) and padded > 0 and padded % _PADDING_BYTES == 0
-    return stored[_COMMITMENT] if is_envelope else None
 
 
 def _stored(proven: ProvenRequest | ProvenValue) -> Iterator[tuple[bytes, bytes]]:

@@ -78,6 +78,11 @@ class Reader:
         """Read an optional value."""
         return read(self) if self.flag() else None
 
+    def with_bytes(self, read: Callable[[Reader], T]) -> tuple[T, bytes]:
+        """Read a value, and return it with its encoding."""
+        start = self._offset
+        return read(self), self._data[start : self._offset]
+
     def listed(self, read: Callable[[Reader], T], most: int | None = None) -> list[T]:
         """Read a list of up to `most` items. The size of the input bounds any other list."""
         count = self.number()

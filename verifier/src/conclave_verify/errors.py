@@ -13,6 +13,10 @@ class UnknownSignerError(ValueError):
     """A demand names neither a key nor an organization of the genesis. The message is one line."""
 
 
+class TooWideError(ValueError):
+    """The fields of several keys do not fit into the columns of a sheet."""
+
+
 def require(condition: bool, reason: str) -> None:
     """Raise `NotProvenError` unless the condition holds."""
     if not condition:

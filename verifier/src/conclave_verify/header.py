@@ -5,6 +5,7 @@ from dataclasses import dataclass, fields
 from functools import cached_property
 
 from .document import Node
+from .encoding import Reader
 from .hashes import digest
 
 _LAYOUT = struct.Struct("<32sQQ32sQ32s32s32sQ")
@@ -44,6 +45,11 @@ class Header:
     def decode(node: Node) -> Header:
         """Read a header that is written as its encoding."""
         return Header(*_LAYOUT.unpack(node.hex(_LAYOUT.size)))
+
+    @staticmethod
+    def read(reader: Reader) -> Header:
+        """Decode a header."""
+        return Header(*_LAYOUT.unpack(reader.take(_LAYOUT.size)))
 
     @cached_property
     def hash(self) -> bytes:

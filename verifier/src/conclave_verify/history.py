@@ -1,6 +1,7 @@
 """Whether two files can be of one ledger (formats.md, the rules for pins in "Receipts")."""
 
 from bisect import bisect_left
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from .epochs import Checkpoint, EpochChain
@@ -24,8 +25,8 @@ class History:
         """Tell whether one ledger can have both histories."""
         roots = {it.header.height: it.state_root for it in self._checkpoints()}
         return (
-            self._admits(other)
-            and other._admits(self)
+            self.admits(other.headers())
+            and other.admits(self.headers())
             and all(
                 roots.get(it.header.height) in (None, it.state_root) for it in other._checkpoints()
             )
@@ -35,9 +36,10 @@ class History:
         """Tell whether a history that agrees with this one has a later change of members."""
         return any(it.header.height >= self.signed.height for it in other.chain.changes)
 
-    def _admits(self, other: History) -> bool:
-        own = sorted(self._headers(), key=lambda it: it.height)
-        for header in other._headers():
+    def admits(self, others: Sequence[Header]) -> bool:
+        """Tell whether one ledger can have this history and these blocks."""
+        own = sorted(self.headers(), key=lambda it: it.height)
+        for header in others:
             members = self.chain.membership_after(header.height)
             if header.height < self.signed.height and header.membership != members.digest:
                 return False
@@ -50,5 +52,6 @@ class History:
     def _checkpoints(self) -> list[Checkpoint]:
         return self.chain.changes + ([self.checkpoint] if self.checkpoint else [])
 
-    def _headers(self) -> list[Header]:
+    def headers(self) -> list[Header]:
+        """Return all of its blocks."""
         return [self.signed, *self.linked, *(it.header for it in self._checkpoints())]

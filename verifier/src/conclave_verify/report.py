@@ -3,9 +3,13 @@
 import base64
 import json
 
+from .changes import date
 from .contents import Fields, contents
+from .extracts import Edge, ProvenExtract
 from .facts import ProvenRequest, ProvenToken, ProvenValue
+from .genesis import Genesis
 from .members import Member
+from .quoting import by_number
 from .verdict import verdict
 
 
@@ -31,6 +35,26 @@ def of_receipt(proven: ProvenRequest | ProvenValue) -> Fields:
     return fields | content
 
 
+def of_extract(proven: ProvenExtract, genesis: Genesis) -> Fields:
+    """Describe an extract."""
+    scope, founders = proven.scope, {it.key: it for it in genesis.membership.members}
+    signers = [(it, founders.get(it.key)) for it in proven.signers]
+    return {
+        "verdict": f"It is proven that {_claim(proven)}, on the word of {_names(signers)}.",
+        "proven": True,
+        "prefix" if scope.is_prefix else "key": scope.key,
+        "count": proven.count,
+        "disclosed": proven.disclosed,
+        "sealed": proven.sealed,
+        "omits_bookkeeping": scope.omits_bookkeeping,
+        "first_height": scope.start.height + 1 if scope.start else None,
+        "since_ms": scope.start.date[0] if scope.start and scope.start.date else None,
+        "height": scope.end.height,
+        "before_ms": scope.end.date[0] if scope.end.date else None,
+        "attested_by": [_signer(*it) for it in signers],
+    }
+
+
 def of_token(token: ProvenToken) -> Fields:
     """Describe a fencing token."""
     return {
@@ -46,6 +70,45 @@ def of_token(token: ProvenToken) -> Fields:
 def to_json(fields: Fields) -> str:
     """Write ASCII only, so that no value can control a terminal."""
     return json.dumps(_without_bytes(fields), indent=2)
+
+
+def _claim(proven: ProvenExtract) -> str:
+    scope, start = proven.scope, proven.scope.start
+    verb, noun = ("has", "change") if start else ("had", "row")
+    count = f"{proven.count:,} {noun}{'' if proven.count == 1 else 's'}"
+    keys = f"{'under the prefix' if scope.is_prefix else 'of the key'} {_quoted(scope.key)}"
+    when = _end(scope.end, "just", "after")
+    if start:
+        first = f"block {start.height + 1}" if start.before else "its first block"
+        when = f"from {date(start.date[0]) if start.date else first} "
+        when += _end(scope.end, "until just", "through")
+    apart = ", apart from the indexes of applications and the heads of their events"
+    return f"the ledger {verb} exactly {count} {keys} {when}{apart * scope.omits_bookkeeping}"
+
+
+def _end(end: Edge, of_time: str, of_block: str) -> str:
+    if end.date:
+        return f"{of_time} before {date(end.date[0])}"
+    if end.before:
+        return f"{of_block} block {end.height} of {date(end.before.timestamp)}"
+    return f"{of_time} before its first block"
+
+
+def _quoted(key: bytes) -> str:
+    try:
+        text = key.decode().replace("\\", "\\\\").replace('"', '\\"')
+    except UnicodeDecodeError:
+        return f"base64 {base64.b64encode(key).decode()}"
+    return '"' + "".join(it if it.isprintable() else by_number(it) for it in text) + '"'
+
+
+def _names(signers: list[tuple[Member, Member | None]]) -> str:
+    """Name the organizations that the genesis proves, and count the other keys."""
+    names = sorted({founder.organization for _, founder in signers if founder})
+    if later := sum(founder is None for _, founder in signers):
+        keys = "one key" if later == 1 else f"{later} keys"
+        names.append(f"{keys} that the members admitted later")
+    return " and ".join(filter(None, [", ".join(names[:-1]), names[-1]]))
 
 
 def _signer(member: Member, founder: Member | None) -> Fields:

@@ -28,6 +28,7 @@ class Kind(IntEnum):
     ATTESTATION = 9
     BUNDLE = 13
     TOKEN = 16
+    PAGE = 21
 
 
 def prefix(cluster: bytes, kind: Kind, epoch: int = 0) -> bytes:

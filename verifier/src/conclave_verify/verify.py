@@ -49,14 +49,19 @@ def verify_receipt(
         proven = verify_any(file, genesis)
     _check_pins(proven, pins)
     proven = endorse(proven, attestations, demand or Demand(), genesis)
+    check_age(proven.block.timestamp, max_age_ms, genesis)
+    return proven
+
+
+def check_age(timestamp: int, max_age_ms: int | None, genesis: Genesis) -> None:
+    """Raise `NotProvenError` if a block of this time is older than allowed, or in the future."""
     if max_age_ms is not None:
-        age_ms = time.time_ns() // 1_000_000 - proven.block.timestamp
+        age_ms = time.time_ns() // 1_000_000 - timestamp
         require(age_ms <= max_age_ms, "its block is too old")
         require(
             -age_ms <= max(max_age_ms, genesis.clock_window_ms),
             "its block is dated in the future; check this machine's clock",
         )
-    return proven
 
 
 def verify_token(
@@ -102,6 +107,7 @@ def verify_token(
 
 
 def _parse(data: bytes) -> Node:
+    require(not data.startswith(b"conclave extract,"), "it is an extract, and not a receipt")
     file = parse_json(data)
     is_response = "receipt" in file and "format" not in file
     require(not is_response, "it is a whole response; use its field `receipt`")
