@@ -205,7 +205,7 @@ fn only_the_chosen_bid_is_disclosed_and_an_export_of_an_application_has_its_rows
         );
         assert!(events.iter().all(|it| it["event_id"].is_string()), "{events:?}");
         assert_eq!(
-            (&events[2]["event"], &events[2]["value"]),
+            (&events[3]["event"], &events[3]["value"]),
             (&json!("accepted"), &json!(r#"["acme/7",null]"#))
         );
         for (named, count) in [
