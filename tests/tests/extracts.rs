@@ -219,7 +219,9 @@ fn only_the_chosen_bid_is_disclosed_and_an_export_of_an_application_has_its_rows
     }
     let facts = extract(&cluster, "0 export invoices.events/");
     assert!(facts["verdict"].to_string().contains("apart from the indexes"), "{facts}");
-    sh(&cluster, "client 0 export invoices.events/ --at now --out plain.csv; cmp plain.csv x.csv; grep -q '\"accepted\"' x.csv").succeeds();
+    let found = ["$event", "\"accepted\"", "sealed input", "/head"]
+        .map(|it| sheet(&cluster).matches(it).count());
+    assert_eq!(found, [1, 1, 1, 0], "{}", sheet(&cluster));
 
     let (_gateway, address) = invoices::gateway(&cluster, 0, "127.0.0.1:0");
     let route = "/conclave/v1/extract?prefix=invoices/inv/";

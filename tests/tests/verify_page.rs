@@ -192,6 +192,8 @@ fn an_auditor_adds_up_an_extract_and_saves_the_sheet_of_the_command() {
     page.set("sum", "amount");
     page.0.until_text("#record", "adds up to 2400. Rows counted: 3.");
     page.0.until_text("#record", "Disclosed and proven: 2. Still sealed: 2.");
+    page.0.until_text("#record", "no plain number there: 8.");
+    page.give("receipt", &folder.join("year.extract"));
     page.look("extract");
     assert!(page.give("pin", &folder.join("late.json")).contains("the members have changed"));
 }

@@ -36,10 +36,9 @@ export function rowsCard() {
   const [grid, status] = [h(".sheet", { tabindex: 0, role: "region", "aria-label": "Grid" }), h("span.soft", { role: "status" })];
   const saved = h("span.soft", { role: "status" });
   const tools = h(".row.sheet-tools", table, h("label", "Key begins with", filter), h("label", "As of (YYYY-MM-DD)", at),
-    h("label", decrypts, "Decrypt sealed inputs"), h("button.end.refresh", { onclick: restart }, "Refresh"),
-    h("button.extract", { onclick: () => save(true), title: "A signed file that proves these rows to an auditor. It opens no sealed value" }, "Download an extract"),
-    h("button.main", { onclick: () => save(false) }, "Download as CSV"));
-  const frame = card("tabled", tools, grid, h(".row.sheet-tools", status, saved, back, next));
+    h("label", decrypts, "Decrypt sealed inputs"), h("button.end.refresh", { onclick: restart }, "Refresh"), h("button.main", { onclick: () => save(false) }, "Download as CSV"));
+  const extract = h("button.extract", { onclick: () => save(true), title: "A signed file that proves these rows to an auditor. It opens no sealed value" }, "Download an extract");
+  const frame = card("tabled", tools, grid, h(".row.sheet-tools", extract, status, saved, back, next));
   const [newest, say] = [newestOnly(), text => fill(status, foreign(text))];
   const report = text => fill(saved, foreign(text));
 
