@@ -31,17 +31,17 @@ fn an_extract_of_many_pages_gives_the_sheet_of_the_export_and_outlasts_a_key() {
         (
             "1 export t/0 --at $(cat between)",
             8999,
-            "had exactly 8,999 rows under the prefix \"t/0\" just before 20",
+            "had exactly 8,999 rows under the prefix \"t/0\" at 20",
         ),
         (
             "1 history t/0 --prefix --since 2020-03 --until $(cat between)",
             9001,
-            "from 2020-03-01T00:00:00.000Z until just before",
+            "from 2020-03-01 00:00 UTC through 20",
         ),
         (
             "1 history t/00007 --since block:1",
             2,
-            "2 changes of the key \"t/00007\" from its first block through block",
+            "2 changes of the single key \"t/00007\" from its first block through block",
         ),
         ("1 export none/ --at now", 0, "had exactly 0 rows"),
     ] {
@@ -97,7 +97,10 @@ fn an_extract_of_many_pages_gives_the_sheet_of_the_export_and_outlasts_a_key() {
         ("client 0 history t/ --prefix --proof y --limit 5", 128, "--limit"),
         ("client 0 export t/ --proof y --at 2999-01", 1, "has not reached"),
         (&format!("{VERIFY} late.json --out y.csv"), 3, "is not one"),
-        (&format!("{VERIFY} late.json --pin x.extract"), 1, "it is an extract"),
+        (&format!("{VERIFY} late.json --pin x.extract"), 3, "is an extract"),
+        ("client 0 export t/ --out y.csv --signers quorum", 3, "no sheet is signed"),
+        ("client 0 history t/ --prefix --out y.csv --disclose", 3, "no sheet is signed"),
+        ("client 0 history t/ --proof z", 0, "--prefix takes all keys"),
     ] {
         sh(&cluster, line).exits(code).says(&[words]);
     }
@@ -156,6 +159,9 @@ fn a_disclosure_opens_the_values_of_the_extract_and_nothing_else() {
     let altered =
         format!("LC_ALL=C sed s/918273645/918273646/ x.extract >y.extract; {VERIFY} y.extract");
     sh(&cluster, &altered).exits(1).says(&["not the one that was sealed"]);
+    sh(&cluster, "client 0 export deals/ --disclose --by globex --proof z.extract")
+        .exits(3)
+        .says(&["sealed as a whole open only without --by"]);
     sh(&cluster, "client 2 export deals/ --disclose --proof z.extract")
         .exits(3)
         .says(&["no encryption key"]);
@@ -164,27 +170,31 @@ fn a_disclosure_opens_the_values_of_the_extract_and_nothing_else() {
 #[test]
 fn only_the_chosen_bid_is_disclosed_and_an_export_of_an_application_has_its_rows_and_events() {
     let cluster = invoices::start(Setup::default());
+    sh(&cluster, r#"pass configure invoices '{"banks":["initech","umbrella"]}'"#).succeeds();
     sh(&cluster, &format!("client 0 call invoices '{}'", drafts(7..9, 1 << 50))).succeeds();
     let story = r#"client 1 call invoices '{"accept":["acme/7"]}'
         owner 0 sealed recipient >file; owner 2 sealed create initech/acme/ file
-        for id in 0 2; do owner $id sealed key --out net/client$id; done
+        owner 3 sealed create umbrella/acme/ file; for id in 0 2 3; do owner $id sealed key --out net/client$id; done
+        client 3 call invoices '{"bid":{"id":"acme/7","rate":564738291}}' --wrap rate --about acme/7 --sealed-for acme
+        client 3 put umbrella/acme/7 564738291
         bid=$(client 2 sealed wrap initech/acme/ --about acme/7 918273645)
         client 2 call invoices "{\"bid\":{\"id\":\"acme/7\",\"rate\":$bid}}"
         client 1 put open/1 "{\"rate\":$bid}"; client 1 put open/by/a/b/c ''"#;
     sh(&cluster, story).succeeds();
-    for (words, disclosed) in [
-        ("invoices/inv/rows/ --disclose", 0),
-        ("invoices/inv/rows/ --disclose --by umbrella", 0),
-        ("invoices/inv/rows/ --disclose --by initech --about acme/8", 0),
-        ("open/ --disclose --field rate", 0),
-        ("invoices/inv/rows/ --disclose --field bids.initech", 1),
+    for (words, why) in [
+        ("invoices/inv/rows/", "choose secret fields"),
+        ("invoices/inv/rows/ --by initech --about acme/8", "has those labels"),
+        ("open/ --field rate", "has those labels"),
+        ("invoices/inv/rows/ --about acme/7", "both 'initech' and 'umbrella' about 'acme/7'"),
     ] {
-        let facts = extract(&cluster, &format!("0 export {words}"));
-        assert!(
-            facts["disclosed"] == disclosed && facts["sealed"] == 1 - disclosed,
-            "{words}: {facts}"
-        );
-        sh(&cluster, "grep -q 918273645 x.extract").exits(1 - disclosed);
+        sh(&cluster, &format!("client 0 export {words} --disclose --proof x.extract"))
+            .exits(3)
+            .says(&[why]);
+        assert!(!cluster.scratch("x.extract").exists());
+    }
+    for words in ["'' --by initech", "invoices/inv/rows/ --field bids.initech"] {
+        extract(&cluster, &format!("0 export {words} --disclose"));
+        sh(&cluster, "grep -q 564738291 x.extract").exits(1);
     }
     assert!(
         sheet(&cluster).contains("bids.initech.$opened") && sheet(&cluster).contains(",918273645,")
@@ -205,7 +215,7 @@ fn only_the_chosen_bid_is_disclosed_and_an_export_of_an_application_has_its_rows
         );
         assert!(events.iter().all(|it| it["event_id"].is_string()), "{events:?}");
         assert_eq!(
-            (&events[3]["event"], &events[3]["value"]),
+            (&events[4]["event"], &events[4]["value"]),
             (&json!("accepted"), &json!(r#"["acme/7",null]"#))
         );
         for (named, count) in [
@@ -219,9 +229,7 @@ fn only_the_chosen_bid_is_disclosed_and_an_export_of_an_application_has_its_rows
     }
     let facts = extract(&cluster, "0 export invoices.events/");
     assert!(facts["verdict"].to_string().contains("apart from the indexes"), "{facts}");
-    let found = ["$event", "\"accepted\"", "sealed input", "/head"]
-        .map(|it| sheet(&cluster).matches(it).count());
-    assert_eq!(found, [1, 1, 1, 0], "{}", sheet(&cluster));
+    sh(&cluster, "client 0 export invoices.events/ --at now --out plain.csv; cmp plain.csv x.csv; grep -q accepted x.csv").succeeds();
 
     let (_gateway, address) = invoices::gateway(&cluster, 0, "127.0.0.1:0");
     let route = "/conclave/v1/extract?prefix=invoices/inv/";
@@ -235,6 +243,7 @@ fn only_the_chosen_bid_is_disclosed_and_an_export_of_an_application_has_its_rows
         ("", 400),
         ("&at=now&since=2026-03", 400),
         ("&at=now&by=initech", 400),
+        ("&at=now&disclose=true&by=intech", 400),
         ("&at=2999-01", 409),
     ] {
         assert_eq!(

@@ -192,7 +192,11 @@ fn an_auditor_adds_up_an_extract_and_saves_the_sheet_of_the_command() {
     page.set("sum", "amount");
     page.0.until_text("#record", "adds up to 2400. Rows counted: 3.");
     page.0.until_text("#record", "Disclosed and proven: 2. Still sealed: 2.");
-    page.0.until_text("#record", "no plain number there: 8.");
+    page.0.until_text("#record", "do not have one number there: 8.");
+    // One of the invoices has changed three more times.
+    page.give("receipt", &folder.join("march.extract"));
+    page.0.until_text("#record", "adds up to 2400. Rows counted: 3.");
+    page.0.until_text("#record", "Later changes and deletes are not counted: 3.");
     page.give("receipt", &folder.join("year.extract"));
     page.look("extract");
     assert!(page.give("pin", &folder.join("late.json")).contains("the members have changed"));

@@ -7,7 +7,7 @@ use conclave_client_core::signature_tally::{Round, SignatureTally};
 use conclave_protocol::epoch_chain::MemberKeys;
 use conclave_protocol::frames::past_wire::{CHANGES_MAX, Query, Reply, SignedQuery};
 use conclave_protocol::membership::Member;
-use conclave_protocol::past::{Change, Cursor, Edge, Moment, Scope};
+use conclave_protocol::past::{Change, Cursor, Edge, Moment, Page, Scope};
 use conclave_protocol::receipt::extract::{Head, SignedPage};
 use conclave_protocol::receipt::{Demand, DemandError};
 use conclave_protocol::types::{ReplicaId, Sequence};
@@ -17,7 +17,6 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
 use super::asking::ask_past;
-use super::past::FURTHER_REPLY_TIME;
 use super::{BrowseError, Browser};
 use crate::client::Client;
 use crate::error::ClientError;
@@ -142,15 +141,12 @@ impl Browser {
             .into();
         }
         self.core.failures = it.failed.clone();
-        let needed = if let DemandError::TooFew { needed, .. } = error {
-            format!("{needed} voters have")
+        let who = if matches!(error, DemandError::TooFew { .. }) {
+            "too few voters sign"
         } else {
-            "each demanded signer has".to_owned()
+            "a demanded signer does not sign"
         };
-        self.failure(format!(
-            "cannot make an extract, which {needed} to sign: {}",
-            self.core.reasons()
-        ))
+        self.failure(format!("cannot make an extract, since {who} it: {}", self.core.reasons()))
     }
 
     /// Whether a signer has held up the extract for too long, and another can take its place.
@@ -179,28 +175,30 @@ impl Browser {
             limit: CHANGES_MAX,
         };
         let mut tally = SignatureTally::new(query, self.core.chain.cluster(), &voters);
-        let (mut shortener, mut was_much_shorter) = (None, false);
         for _ in 0..ROUNDS_MAX {
             if !self.ask_signers(it, &mut tally).await {
                 return Ok(None);
             }
             match tally.end_round() {
                 Round::Signed(changes, page) => {
-                    if let Some(id) = shortener.filter(|_| was_much_shorter) {
-                        *it.delays.entry(id).or_default() += began.elapsed();
+                    let mut delays = tally.late().to_vec();
+                    if let Some(id) = tally.shortener(changes.len()) {
+                        let agreed = self.page_to_compare(it).await?;
+                        let is_longer =
+                            agreed.next != page.next && agreed.reaches(page.next.as_ref());
+                        delays.extend(
+                            (is_longer && 2 * changes.len() <= agreed.changes.len())
+                                .then(|| (id, began.elapsed())),
+                        );
                     }
+                    delays
+                        .into_iter()
+                        .for_each(|(id, delay)| *it.delays.entry(id).or_default() += delay);
                     return Ok(Some((changes, page)));
                 }
-                Round::Shortened { by, is_much_shorter } => {
-                    (shortener, was_much_shorter) = (Some(by), is_much_shorter);
-                }
+                Round::Shortened => {}
                 Round::Disputed => {
-                    let rest =
-                        it.scope.selection(it.start.as_ref()).expect("its signers have signed it");
-                    let agreed = self.agreed_page(&rest, CHANGES_MAX).await;
-                    let liars = tally.judge(
-                        agreed.ok_or_else(|| self.past_unavailable(&rest.to_string()))?.page,
-                    );
+                    let liars = tally.judge(self.page_to_compare(it).await?);
                     for liar in &liars {
                         self.fail(
                             it,
@@ -214,8 +212,17 @@ impl Browser {
                 }
             }
         }
-        self.fail(it, shortener.unwrap_or(it.signers[0].id), NoReply::Silent);
+        self.fail(it, tally.shortener(0).unwrap_or(it.signers[0].id), NoReply::Silent);
         Ok(None)
+    }
+
+    /// The next page as f+1 of all voters give it.
+    async fn page_to_compare(&mut self, it: &Extraction) -> Result<Page, BrowseError> {
+        let rest = it.scope.selection(it.start.as_ref()).expect("its signers have signed it");
+        let agreed = self.agreed_page(&rest, CHANGES_MAX).await;
+        let mut page = agreed.ok_or_else(|| self.past_unavailable(&rest.to_string()))?.page;
+        it.scope.filter(&mut page);
+        Ok(page)
     }
 
     /// Asks the signers whose signatures are missing. Returns false if one has failed.
@@ -228,18 +235,17 @@ impl Browser {
                 (signer.id, ask_past(&client, &signer, query).await, began.elapsed())
             });
         }
-        let (failed, mut first) = (it.failed.len(), None);
+        let failed = it.failed.len();
         while let Some(joined) = replies.join_next().await {
             let Ok((id, reply, took)) = joined else { return false };
-            let first = *first.get_or_insert(took);
-            if took > 2 * first + FURTHER_REPLY_TIME {
-                *it.delays.entry(id).or_default() += took - first;
-            }
             let counted = reply.and_then(|reply| {
                 let Reply::Signed(page, signature) = reply else {
                     return Err(NoReply::unfitting());
                 };
-                tally.count(id, page, signature).then_some(()).ok_or_else(NoReply::unfitting)
+                tally
+                    .count(id, (page, signature), took)
+                    .then_some(())
+                    .ok_or_else(NoReply::unfitting)
             });
             if let Err(why) = counted {
                 self.fail(it, id, why);

@@ -17,7 +17,7 @@ use super::{BrowseError, Browser, Mark};
 const FIRST_REPLY_TIME: Duration = Duration::from_secs(2);
 
 /// After one reply, the next may take as long again, and this much more.
-pub(super) const FURTHER_REPLY_TIME: Duration = Duration::from_millis(400);
+const FURTHER_REPLY_TIME: Duration = Duration::from_millis(400);
 
 impl Browser {
     /// The first page of a selection, with at most `limit` changes. [`Selection::rest`] goes on from it. Where replicas may lie,

@@ -53,7 +53,7 @@ pub(crate) struct Export {
 
 impl Export {
     pub(crate) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
-        let Some(out) = &self.out else {
+        let (false, Some(out)) = (self.proof.are_given()?, &self.out) else {
             let time =
                 (Span::At(self.at.unwrap_or(When::Now)), self.past.zone_of_extract(self.observer)?);
             let prefix = self.prefix.as_encoded_bytes().to_vec();
@@ -94,7 +94,7 @@ impl Export {
         });
         let (spool, revision) = closing(&source.client, fill).await?;
         meter.finish();
-        let summary = json!({"count": spool.count, "revision": revision.0, "incomplete": spool.incomplete(), "left_out_leased_keys": spool.leased});
+        let summary = json!({"count": spool.count, "revision": revision.0, "incomplete": spool.incomplete(), "left_out_leased_keys": spool.leased, "left_out_bookkeeping": spool.bookkeeping});
         destination.write(spool, Some(&source)).await?;
         Ok((summary, format!("revision {revision}")))
     }

@@ -12,6 +12,10 @@ use conclave_protocol::receipt::extract::SignedPage;
 use conclave_protocol::types::ReplicaId;
 use conclave_protocol::wire;
 use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// A reply is late if it takes twice as long as the fastest one for its page, and this much more.
+const LATE_AFTER: Duration = Duration::from_millis(400);
 
 /// The replies to the queries for one page.
 #[derive(Debug)]
@@ -21,6 +25,13 @@ pub struct SignatureTally<'a> {
     voters: &'a MemberKeys,
     /// Each page with the encoding of its changes.
     heard: BTreeMap<ReplicaId, (Page, Vec<u8>, Signature)>,
+    /// The time of the fastest reply in any round. A signer that is asked again alone must not be its own measure.
+    fastest: Option<Duration>,
+    late: Vec<(ReplicaId, Duration)>,
+    /// The most changes of any reply.
+    longest: usize,
+    /// The signer that has last ended its page before the others.
+    shortener: Option<ReplicaId>,
 }
 
 /// The result of a round in which all signers have replied.
@@ -28,13 +39,8 @@ pub struct SignatureTally<'a> {
 pub enum Round {
     /// All have signed this page.
     Signed(Vec<Change>, SignedPage),
-    /// This replica has ended its page first, and the others have to sign that one.
-    Shortened {
-        /// The replica.
-        by: ReplicaId,
-        /// Whether its page has at most half the changes of another.
-        is_much_shorter: bool,
-    },
+    /// One signer has ended its page first, and the others have to sign that one.
+    Shortened,
     /// Two pages contradict each other. [`SignatureTally::judge`] finds the liar.
     Disputed,
 }
@@ -43,7 +49,16 @@ impl<'a> SignatureTally<'a> {
     /// No reply yet.
     #[must_use]
     pub fn new(query: SignedQuery, cluster: Digest, voters: &'a MemberKeys) -> Self {
-        Self { query, cluster, voters, heard: BTreeMap::new() }
+        Self {
+            query,
+            cluster,
+            voters,
+            heard: BTreeMap::new(),
+            fastest: None,
+            late: Vec::new(),
+            longest: 0,
+            shortener: None,
+        }
     }
 
     /// The query of this round.
@@ -58,8 +73,26 @@ impl<'a> SignatureTally<'a> {
         !self.heard.contains_key(&replica)
     }
 
-    /// Counts a signer's reply. Returns false if no correct replica can have sent it.
-    pub fn count(&mut self, replica: ReplicaId, page: Page, signature: Signature) -> bool {
+    /// The signers whose replies were late, each with its delay.
+    #[must_use]
+    pub fn late(&self) -> &[(ReplicaId, Duration)] {
+        &self.late
+    }
+
+    /// The signer that has shortened the page last, if it has only so many `changes` left and another had twice as many. That
+    /// other one may have lied, so compare the page with an agreed one before you blame anybody.
+    #[must_use]
+    pub fn shortener(&self, changes: usize) -> Option<ReplicaId> {
+        self.shortener.filter(|_| 2 * changes <= self.longest)
+    }
+
+    /// Counts a signer's reply, which `took` so long. Returns false if no correct replica can have sent it.
+    pub fn count(
+        &mut self,
+        replica: ReplicaId,
+        (page, signature): (Page, Signature),
+        took: Duration,
+    ) -> bool {
         let SignedQuery { voters, scope, start, end, .. } = &self.query;
         let selection = scope.selection(start.as_ref());
         let advances = page
@@ -82,6 +115,9 @@ impl<'a> SignatureTally<'a> {
                 .key(replica)
                 .is_some_and(|key| signed.verify(key, &self.cluster).is_ok());
         if is_possible {
+            let fastest = *self.fastest.get_or_insert(took);
+            self.late.extend((took > 2 * fastest + LATE_AFTER).then(|| (replica, took - fastest)));
+            self.longest = self.longest.max(page.changes.len());
             self.heard.insert(replica, (page, changes, signature));
         }
         is_possible
@@ -99,12 +135,10 @@ impl<'a> SignatureTally<'a> {
         if !pages().all(|(_, it)| it.agrees_with(shortest)) {
             return Round::Disputed;
         }
-        let longer = pages().filter(|(_, it)| it.next != shortest.next);
-        if let Some(most) = longer.map(|(_, it)| it.changes.len()).max() {
-            let is_much_shorter = 2 * shortest.changes.len() <= most;
-            self.query.end = shortest.next.clone();
+        if pages().any(|(_, it)| it.next != shortest.next) {
+            (self.query.end, self.shortener) = (shortest.next.clone(), Some(by));
             self.heard.retain(|_, (it, ..)| it.next == self.query.end);
-            return Round::Shortened { by, is_much_shorter };
+            return Round::Shortened;
         }
         let signatures = self.heard.values().map(|(.., signature)| *signature).collect();
         let (page, changes, _) = self.heard.remove(&by).expect("it was just seen");
@@ -117,12 +151,118 @@ impl<'a> SignatureTally<'a> {
     /// The signers that contradict a page on which f+1 voters agree. If there are none, the dispute lies beyond its end, and the
     /// next round ends there.
     pub fn judge(&mut self, mut agreed: Page) -> Vec<ReplicaId> {
-        self.query.scope.filter(&mut agreed);
         self.query.end.iter().for_each(|end| agreed.cut(end));
         let heard = std::mem::take(&mut self.heard).into_iter();
         let liars =
             heard.filter(|(_, (page, ..))| !page.agrees_with(&agreed)).map(|(id, _)| id).collect();
         self.query.end = agreed.next;
         liars
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_protocol::epoch_chain::EpochChain;
+    use conclave_protocol::fixture::{genesis, key};
+    use conclave_protocol::kv::call::PutLease;
+    use conclave_protocol::past::{ChangePlace, Cursor, Edge, Scope};
+
+    /// A page such as `ab|c`, which has the keys a and b, and whose rest begins at c.
+    fn page(text: &str) -> Page {
+        let (keys, next) = text.split_once('|').expect("an end");
+        let (lease, place) = (PutLease::None, ChangePlace::default());
+        let changes = keys.bytes().map(|key| Change {
+            key: vec![key],
+            put: None,
+            lease,
+            place,
+            origin: None,
+        });
+        Page {
+            changes: changes.collect(),
+            full_votes: Vec::new(),
+            next: Some(Cursor::Key(Vec::from(next).into())),
+        }
+    }
+
+    fn with_tally(test: impl FnOnce(&mut SignatureTally<'_>)) {
+        let chain = EpochChain::new(&genesis()).unwrap();
+        let scope = Scope {
+            key: Vec::new(),
+            is_prefix: true,
+            omits_bookkeeping: false,
+            start: None,
+            end: Edge::default(),
+        };
+        let query = SignedQuery {
+            voters: chain.members().digest(),
+            scope,
+            start: None,
+            end: None,
+            limit: 9,
+        };
+        test(&mut SignatureTally::new(query, chain.cluster(), chain.members()));
+    }
+
+    fn reply(tally: &mut SignatureTally<'_>, id: u8, text: &str, took_ms: u64) -> bool {
+        let (page, SignedQuery { voters, scope, .. }) = (page(text), tally.query());
+        let statement = PageStatement::new(
+            (*voters, ReplicaId(id.into())),
+            scope,
+            [None, page.next.as_ref()],
+            &wire::encode(&page.changes),
+        );
+        let signature = Signed::sign(statement, &key(id), &genesis().cluster()).signature;
+        tally.count(ReplicaId(id.into()), (page, signature), Duration::from_millis(took_ms))
+    }
+
+    #[test]
+    fn a_liar_that_has_itself_asked_again_is_charged_for_the_wait_and_cannot_pass_the_fixed_end() {
+        with_tally(|tally| {
+            assert!(reply(tally, 0, "ab|c", 10) && reply(tally, 1, "ab|z", 10));
+            assert!(matches!(tally.end_round(), Round::Shortened));
+            assert!(
+                tally.lacks(ReplicaId(1))
+                    && !reply(tally, 1, "ab|z", 10)
+                    && reply(tally, 1, "ab|c", 9_010)
+            );
+            assert!(
+                matches!(tally.end_round(), Round::Signed(_, page) if page.signatures.len() == 2)
+            );
+            assert_eq!(
+                (tally.late(), tally.shortener(2)),
+                (&[(ReplicaId(1), Duration::from_secs(9))][..], None)
+            );
+        });
+    }
+
+    #[test]
+    fn a_page_that_is_shortened_in_small_steps_is_compared_with_the_first() {
+        with_tally(|tally| {
+            assert!(
+                reply(tally, 0, "abcdef|g", 10)
+                    && reply(tally, 1, "abc|d", 10)
+                    && reply(tally, 2, "abcdef|g", 10)
+            );
+            tally.end_round();
+            assert!(reply(tally, 0, "abc|d", 10) && reply(tally, 2, "ab|c", 10));
+            tally.end_round();
+            assert_eq!(tally.shortener(2), Some(ReplicaId(2)));
+        });
+    }
+
+    #[test]
+    fn an_agreed_page_names_the_liar_or_moves_the_end_before_the_dispute() {
+        for (agreed, liars) in [("abc|d", &[ReplicaId(1)][..]), ("a|b", &[])] {
+            with_tally(|tally| {
+                assert!(reply(tally, 0, "abc|d", 10) && reply(tally, 1, "ac|d", 10));
+                assert!(matches!(tally.end_round(), Round::Disputed));
+                assert_eq!(
+                    (&tally.judge(page(agreed))[..], &tally.query().end),
+                    (liars, &page(agreed).next)
+                );
+            });
+        }
     }
 }

@@ -14,6 +14,7 @@ use conclave_protocol::receipt::Demand;
 use conclave_protocol::receipt::extract::{ExtractError, ExtractReader, Head, SignedPage};
 use conclave_protocol::types::ReplicaId;
 use conclave_protocol::wire;
+use std::time::Duration;
 
 /// After so many pages the others are as long as they can be, since each costs signatures.
 const SHORT_PAGES: usize = 3;
@@ -95,13 +96,13 @@ fn sign<S: Storage>(
                     .expect("memory can be read");
                 let Reply::Signed(page, signature) = reply else { return Ok(None) };
                 // A replica may still run with the key that it has just rotated.
-                if !tally.count(*id, page, signature) {
+                if !tally.count(*id, (page, signature), Duration::ZERO) {
                     return Ok(None);
                 }
             }
             match tally.end_round() {
                 Round::Signed(_, page) => break page,
-                Round::Shortened { .. } => reached!("a client fixes the end of an extract's page"),
+                Round::Shortened => reached!("a client fixes the end of an extract's page"),
                 Round::Disputed => return Err("sound voters sign different pages".to_owned()),
             }
         };

@@ -100,6 +100,7 @@ function draw({ state, headline, fingerprint = null, is_compared = false, sectio
   find("#fingerprint").textContent = fingerprint;
   find("#telling").hidden = !fingerprint;
   find("#rows").hidden = !has_rows;
+  find("#record summary").textContent = has_rows ? "The signers and the file’s hash" : "The whole record, with nothing left out";
   find("#record").hidden = state === "empty";
   for (const part of all("[data-proven]")) part.hidden = state !== "proven" && state !== "refusal";
 }

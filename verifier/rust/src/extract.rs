@@ -72,9 +72,14 @@ impl<'a, R: Read> ExtractRows<'a, R> {
         })
     }
 
+    /// Whether it has the changes of a period, and not the rows of a date.
+    pub fn is_period(&self) -> bool {
+        self.so_far.scope.start.is_some()
+    }
+
     /// An empty sheet for these rows.
     pub fn sheet(&self, files: [Box<dyn Scratch>; 2]) -> Sheet {
-        Sheet::new(files, if self.so_far.scope.start.is_some() { HISTORY } else { PAST })
+        Sheet::new(files, if self.is_period() { HISTORY } else { PAST })
     }
 
     /// The rows of the next page; `None` after the last one.
@@ -125,12 +130,12 @@ impl VerifiedExtract<'_> {
         let Scope { is_prefix, omits_bookkeeping, start, end, .. } = &self.scope;
         let (verb, noun) = if start.is_some() { ("has", "change") } else { ("had", "row") };
         let (count, plural) = (thousands(self.rows), if self.rows == 1 { "" } else { "s" });
-        let keys = if *is_prefix { "under the prefix" } else { "of the key" };
+        let keys = if *is_prefix { "under the prefix" } else { "of the single key" };
         let when = match start {
             Some(start) => {
-                format!("from {} {}", start_words(start), end_words(end, ["until just", "through"]))
+                format!("from {} {}", start_words(start), end_words(end, ["through", "through"]))
             }
-            None => end_words(end, ["just", "after"]),
+            None => end_words(end, ["at", "after"]),
         };
         let apart = if *omits_bookkeeping {
             ", apart from the indexes of applications and the heads of their events"
@@ -176,18 +181,25 @@ impl VerifiedExtract<'_> {
 
 fn start_words(start: &Edge) -> String {
     match (&start.date, &start.before) {
-        (Some((time, _)), _) => date(*time),
+        (Some((time, _)), _) => time_words(*time),
         (None, Some(before)) => format!("block {}", before.height.next()),
         (None, None) => "its first block".to_owned(),
     }
 }
 
+/// A date is named by its last millisecond, so that the extract of December does not speak of January.
 fn end_words(end: &Edge, [of_time, of_block]: [&str; 2]) -> String {
     match (&end.date, &end.before) {
-        (Some((time, _)), _) => format!("{of_time} before {}", date(*time)),
-        (None, Some(last)) => {
-            format!("{of_block} block {} of {}", last.height, date(last.timestamp))
+        (Some((time, _)), _) => {
+            format!("{of_time} {}", time_words(Timestamp(time.0.saturating_sub(1))))
         }
-        (None, None) => format!("{of_time} before its first block"),
+        (None, Some(last)) => {
+            format!("{of_block} block {} of {}", last.height, time_words(last.timestamp))
+        }
+        (None, None) => format!("{of_time} its start"),
     }
+}
+
+fn time_words(time: Timestamp) -> String {
+    date(time).replace(":00.000Z", "Z").replace('T', " ").replace('Z', " UTC")
 }

@@ -45,6 +45,16 @@ impl ExtractRow {
         (!self.change.is_delete()).then_some(&self.change.entry.value)
     }
 
+    /// Its key.
+    pub fn key(&self) -> &[u8] {
+        &self.change.entry.key
+    }
+
+    /// Whether it is the put that has created its key.
+    pub fn is_first_version(&self) -> bool {
+        self.change.entry.version == 1
+    }
+
     /// Appends it to a sheet of its extract. Times are in UTC.
     pub fn push_to(&self, sheet: &mut Sheet) -> io::Result<()> {
         let (key, value) = (&self.change.entry.key[..], self.value());
@@ -88,7 +98,6 @@ impl ExtractRow {
                 self.change.entry.value = opened.into_bytes();
             }
         }
-        self.flaw = self.flaw.or((sealed > 0).then_some(Flaw::SealedInput));
         (self.disclosed, self.sealed) = (self.disclosed + disclosed, self.sealed + sealed);
         plaintexts.is_empty().then_some(())
     }

@@ -139,7 +139,7 @@ pub fn require_proofs(genesis: &Genesis, what: &str) -> Result<(), String> {
 /// The text of a file, or why it cannot be a receipt.
 pub fn text_of(bytes: &[u8]) -> Result<String, String> {
     if bytes.starts_with(FORMAT_PREFIX) {
-        return Err("it is an extract, and a receipt is needed here".to_owned());
+        return Err("it is an extract, which does not belong here".to_owned());
     }
     if bytes.len() > RECEIPT_BYTES_MAX {
         return Err(

@@ -356,6 +356,15 @@ pub fn text(bytes: &[u8]) -> String {
     str::from_utf8(bytes).map_or_else(|_| format!("base64:{}", BASE64.encode(bytes)), str::to_owned)
 }
 
+/// Visits the JSON of each field of a value, with the name of its column. Other JSON than an object is in the column `value`.
+pub fn visit_columns(value: &[u8], on_field: &mut dyn FnMut(&str, &str)) {
+    let json = json_text(value);
+    match as_object(&json) {
+        Some(object) => visit_fields(object, &mut |name, field| on_field(name, field.get())),
+        None => on_field(VALUE, json.trim()),
+    }
+}
+
 fn spool(file: Box<dyn Scratch>) -> Spool {
     csv::WriterBuilder::new().flexible(true).from_writer(file)
 }

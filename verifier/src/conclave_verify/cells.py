@@ -8,7 +8,8 @@ CELL_BYTES_MAX = 32_000
 """The size at which a cell is cut."""
 
 _FLOAT = re.compile(
-    r"[+-]?(inf|infinity|nan|([0-9]+\.?[0-9]*|\.[0-9]+)(e[+-]?[0-9]+)?)", re.IGNORECASE | re.ASCII
+    r"[+-]?(inf|infinity|nan|([0-9]++\.?[0-9]*+|\.[0-9]++)(e[+-]?[0-9]++)?)",
+    re.IGNORECASE | re.ASCII,
 )
 _DIGITS = re.compile("[0-9.,'\u2019 \u00a0\u202f]*[0-9]")
 _UNITS = " \u00a0%$€£¥₹"

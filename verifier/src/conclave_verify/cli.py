@@ -41,6 +41,8 @@ def main(words: Sequence[str] | None = None) -> int:
         _say(f"error: {error}")
         verdict = "accepted" if options.command == "token" else "proven"
         fields, code = {verdict: False, "reason": str(error)}, 1
+    except KeyboardInterrupt:
+        return 130
     except GenesisError as error:
         _say(f"error: {options.genesis} is not a usable genesis: {error}")
         return 3

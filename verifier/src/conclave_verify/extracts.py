@@ -24,6 +24,7 @@ FORMAT_PREFIX = b"conclave extract,"
 """The first bytes of every version of an extract."""
 
 _FORMAT = b"conclave extract, version 1\n"
+_UNKNOWN_FORMAT = "it is an extract of a later release, or was saved as text"
 _RECORD_BYTES_MAX = 8 << 20
 _NO_CURSOR = b"\0"
 
@@ -93,7 +94,7 @@ def verify_extract(
     """
     demand = demand or Demand()
     keys = demand.keys(genesis)
-    require(file.read(len(_FORMAT)) == _FORMAT, "it is not an extract of a known version")
+    require(file.read(len(_FORMAT)) == _FORMAT, _UNKNOWN_FORMAT)
     head = _record(file)
     require(head.take(32) == genesis.cluster, "it is of another cluster than this genesis")
     chain = EpochChain(genesis, Node(head.listed(_change_of_members), "epochs"))
@@ -168,7 +169,7 @@ def _check_pins(chain: EpochChain, headers: Sequence[Header], pins: Sequence[Pro
                 it.membership == chain.membership_after(it.height).digest
                 for it in history.headers()
             ),
-            "the pin shows that the voters who signed it have changed since; ask for a new extract",
+            "the pin shows that the voters have changed since it was signed; ask for a new extract",
         )
         require(history.admits(headers), "its blocks contradict the pin")
 

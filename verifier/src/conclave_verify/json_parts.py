@@ -2,15 +2,52 @@
 
 import json
 import re
-from collections.abc import Iterator
+from dataclasses import dataclass, field
 
 LEVELS_MAX = 128
 """The most levels of lists and objects in which a reader looks for envelopes."""
 
 _TOKENS = re.compile(r'"(?:[^"\\]|\\.)*+"?|[^][{}",]+|.', re.DOTALL)
-_NAME = re.compile(r'("(?:[^"\\]|\\.)*+")\s*:(.*)', re.DOTALL)
+_ATOMS = re.compile(r'"(?:[^"\\]|\\.)*+"|[][{}:]|[^][{}:,"\s]++', re.DOTALL)
 _ESCAPE = re.compile(r"\\ud[89ab]..\\ud[c-f]..|(\\ud[89a-f][0-9a-f]{2})|\\.", re.IGNORECASE)
 _BLANKS = " \t\r\n"
+
+
+@dataclass(slots=True)
+class Part:
+    """A value within valid JSON. Those of a list or an object are its `parts`."""
+
+    source: str
+    start: int
+    end: int
+    name: str = ""
+    parts: list[Part] = field(default_factory=list)
+
+    @staticmethod
+    def of(text: str) -> Part:
+        """Find all parts of valid JSON in one pass."""
+        path, name = [Part(text, 0, 0)], ""
+        for atom in _ATOMS.finditer(text):
+            if atom[0] == ":":
+                name = json.loads(path[-1].parts.pop().text)
+            elif atom[0] in {"]", "}"}:
+                path.pop().end = atom.end()
+            else:
+                part, name = Part(text, atom.start(), atom.end(), name), ""
+                path[-1].parts.append(part)
+                if atom[0] in {"[", "{"}:
+                    path.append(part)
+        return path[0].parts[0]
+
+    @property
+    def text(self) -> str:
+        """Its JSON, as it was written."""
+        return self.source[self.start : self.end]
+
+    @property
+    def mark(self) -> str:
+        """Its first character."""
+        return self.source[self.start]
 
 
 def parse(text: bytes) -> object:
@@ -25,26 +62,6 @@ def valid(value: bytes) -> str | None:
     """Return JSON without the blanks around it, or None for other bytes."""
     text = value.strip(_BLANKS.encode())
     return text.decode() if text == b"null" or parse(text) is not None else None
-
-
-def items(text: str) -> Iterator[str]:
-    """Yield the text of each item of a valid list, or of each field of a valid object."""
-    depth, start = 0, 1
-    for token in _TOKENS.finditer(text):
-        depth += (token[0] in {"[", "{"}) - (token[0] in {"]", "}"})
-        if (depth, token[0]) == (1, ",") or depth == 0:
-            if item := text[start : token.start()].strip(_BLANKS):
-                yield item
-            start = token.end()
-
-
-def fields(text: str) -> list[tuple[str, str]] | None:
-    """Return the fields of valid JSON, or None unless it is an object whose names are Unicode."""
-    if not text.startswith("{"):
-        return None
-    found = filter(None, map(_NAME.match, items(text)))
-    pairs = [(json.loads(it[1]), it[2].strip(_BLANKS)) for it in found]
-    return pairs if all(is_text(name) for name, _ in pairs) else None
 
 
 def has_field(text: str, name: str) -> bool:

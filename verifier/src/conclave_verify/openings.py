@@ -11,6 +11,7 @@ from .encoding import Reader
 from .envelopes import Labelled, as_envelope, commitment_in
 from .errors import require
 from .hashes import digest
+from .json_parts import Part
 
 _OPENED = "$opened"
 _FALSE = "a disclosed value is not the one that was sealed"
@@ -52,7 +53,7 @@ def _plaintext(opening: Opening) -> tuple[Labelled, str]:
     text, (by, about) = json_parts.valid(opening.value), opening.labels or ("", "")
     require(opening.labels is not None and text is not None, _FALSE)
     parts = opening.blinding, by.encode(), about.encode(), opening.value
-    return (by, about, digest("call-commitment", *parts)), _copy(str(text), lambda _: None)
+    return (by, about, digest("call-commitment", *parts)), _copy(Part.of(str(text)), lambda _: None)
 
 
 def _disclose_inputs(change: Change, value: bytes, plaintexts: deque[tuple[Labelled, str]]) -> None:
@@ -66,28 +67,26 @@ def _disclose_inputs(change: Change, value: bytes, plaintexts: deque[tuple[Label
     cleaned, before = json_parts.without_lone_surrogates(value), change.disclosed
     if (text := json_parts.valid(cleaned)) is None:
         return
-    opened, has_plaintext = _copy(text, next_plaintext), change.disclosed > before
+    opened, has_plaintext = _copy(Part.of(text), next_plaintext), change.disclosed > before
     # A plaintext that the writer has made up must not pass for a disclosed one.
     has_claim = json_parts.has_field(text, _OPENED)
     if has_claim or (has_plaintext and cleaned != value):
         change.flaw = "replaced field"
-    elif change.sealed:
-        change.flaw = change.flaw or "sealed input"
     if has_claim or has_plaintext:
         change.value = opened.encode()
 
 
-def _copy(text: str, open_input: Callable[[Labelled], str | None], depth: int = 0) -> str:
+def _copy(part: Part, open_input: Callable[[Labelled], str | None], depth: int = 0) -> str:
     """Copy JSON onto one line, with only those fields `$opened` that `open_input` gives."""
-    if not text.startswith(("[", "{")):
-        return text
-    if depth < json_parts.LEVELS_MAX and text.startswith("["):
-        return f"[{','.join(_copy(it, open_input, depth + 1) for it in json_parts.items(text))}]"
-    if depth == json_parts.LEVELS_MAX or (found := json_parts.fields(text)) is None:
-        return _string(text)
-    kept = [(name, it) for name, it in found if name != _OPENED]
-    copied = [f"{_string(name)}:{_copy(it, open_input, depth + 1)}" for name, it in kept]
-    envelope = as_envelope([(name, it.startswith('"') and json.loads(it)) for name, it in kept])
+    if part.mark not in "[{":
+        return part.text
+    if depth == json_parts.LEVELS_MAX or not all(json_parts.is_text(it.name) for it in part.parts):
+        return _string(part.text)
+    if part.mark == "[":
+        return f"[{','.join(_copy(it, open_input, depth + 1) for it in part.parts)}]"
+    kept = [it for it in part.parts if it.name != _OPENED]
+    copied = [f"{_string(it.name)}:{_copy(it, open_input, depth + 1)}" for it in kept]
+    envelope = as_envelope([(it.name, it.mark == '"' and json.loads(it.text)) for it in kept])
     if envelope and (plaintext := open_input(envelope)) is not None:
         copied.append(f'"{_OPENED}":{plaintext}')
     return f"{{{','.join(copied)}}}"

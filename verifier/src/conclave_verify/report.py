@@ -76,22 +76,26 @@ def _claim(proven: ProvenExtract) -> str:
     scope, start = proven.scope, proven.scope.start
     verb, noun = ("has", "change") if start else ("had", "row")
     count = f"{proven.count:,} {noun}{'' if proven.count == 1 else 's'}"
-    keys = f"{'under the prefix' if scope.is_prefix else 'of the key'} {_quoted(scope.key)}"
-    when = _end(scope.end, "just", "after")
+    keys = f"{'under the prefix' if scope.is_prefix else 'of the single key'} {_quoted(scope.key)}"
+    when = _end(scope.end, "at", "after")
     if start:
         first = f"block {start.height + 1}" if start.before else "its first block"
-        when = f"from {date(start.date[0]) if start.date else first} "
-        when += _end(scope.end, "until just", "through")
+        when = f"from {_time(start.date[0]) if start.date else first} "
+        when += _end(scope.end, "through", "through")
     apart = ", apart from the indexes of applications and the heads of their events"
     return f"the ledger {verb} exactly {count} {keys} {when}{apart * scope.omits_bookkeeping}"
 
 
 def _end(end: Edge, of_time: str, of_block: str) -> str:
     if end.date:
-        return f"{of_time} before {date(end.date[0])}"
+        return f"{of_time} {_time(max(end.date[0] - 1, 0))}"
     if end.before:
-        return f"{of_block} block {end.height} of {date(end.before.timestamp)}"
-    return f"{of_time} before its first block"
+        return f"{of_block} block {end.height} of {_time(end.before.timestamp)}"
+    return f"{of_time} its start"
+
+
+def _time(timestamp: int) -> str:
+    return date(timestamp).replace(":00.000Z", "Z").replace("T", " ").replace("Z", " UTC")
 
 
 def _quoted(key: bytes) -> str:

@@ -11,6 +11,7 @@ from typing import Self
 from . import cells, json_parts
 from .changes import Change, date
 from .errors import TooWideError
+from .json_parts import Part
 
 _COLUMNS_MAX = 500
 _ROWS_MAX = (1 << 20) - 1
@@ -164,17 +165,17 @@ def _fields(value: bytes | None) -> list[tuple[str, str]] | None:
     text = json_parts.valid(json_parts.without_lone_surrogates(value or b""))
     if text is None or not text.startswith("{"):
         return None
-    found = _descend(text, "", 0) if ":" in text else ()
+    found = _descend(Part.of(text), "", 0) if ":" in text else ()
     return [(f"value.{path}" if path in _TAKEN else path, field) for path, field in found]
 
 
-def _descend(text: str, path: str, depth: int) -> Iterator[tuple[str, str]]:
+def _descend(part: Part, path: str, depth: int) -> Iterator[tuple[str, str]]:
     is_whole = depth == _DEPTH_MAX or len(path.encode()) > _PATH_BYTES_MAX
-    if is_whole or not (inner := json_parts.fields(text)):
-        yield path, text
+    if is_whole or part.mark != "{" or not part.parts:
+        yield path, part.text
         return
-    for name, field in inner:
-        escaped = name.replace("\\", "\\\\").replace(".", "\\.")
+    for field in part.parts:
+        escaped = field.name.replace("\\", "\\\\").replace(".", "\\.")
         yield from _descend(field, f"{path}.{escaped}" if depth else escaped, depth + 1)
 
 

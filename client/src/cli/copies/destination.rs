@@ -76,6 +76,9 @@ pub(crate) fn layout_of(path: &Path) -> Result<Layout, Failure> {
     match path.extension().unwrap_or_default().to_ascii_lowercase().to_str() {
         Some("csv") => Ok(Layout::Csv),
         Some("jsonl" | "ndjson" | "json") => Ok(Layout::Jsonl),
+        Some("extract") => {
+            Err(Failure::invalid("--out writes no extract; give --proof in its place"))
+        }
         _ => Err(Failure::invalid(
             "name a file that ends in .csv or .jsonl, or give --layout csv or --layout jsonl",
         )),

@@ -143,6 +143,7 @@ pub(crate) async fn copy(
         summary["full_blocks"] = json!(reader.full_blocks);
     } else {
         summary["left_out_leased_keys"] = spool.leased.into();
+        summary["left_out_bookkeeping"] = spool.bookkeeping.into();
     }
     destination.write(spool, source).await?;
     Ok(summary)

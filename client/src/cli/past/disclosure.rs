@@ -5,24 +5,31 @@ use conclave_client_lib::{Client, ErrorKind};
 use conclave_crypto::envelope::Opening;
 use conclave_protocol::past::Change;
 use conclave_protocol::receipt::extract::RowOpening;
-use conclave_protocol::sealing::inputs::{envelopes_at, value_of};
+use conclave_protocol::sealing::inputs::{Wrapped, envelopes_at, value_of};
 use conclave_sheet::DecodedChange;
 use conclave_sheet::escapes::without_lone_surrogates;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cli::common::disclosing::Labels;
+use crate::cli::copies::destination::keyless;
 use crate::cli::copies::provenance::{LastWrite, Provenance};
 use crate::cli::output::Failure;
 
+/// An opening, with the maker and the subject if it is that of a secret field.
+type Labelled = (Option<(String, String)>, Opening);
+
 /// Makes the openings of one page after the other.
+///
+/// Without labels it opens the values that are sealed as a whole, and with labels only the secret fields that have them. It never
+/// opens both, since a rival's sealed value has no label by which the user could leave it out.
 pub(super) struct Discloser<'a> {
     client: &'a Client,
-    /// Without a label no input is opened, since a row may have the bids of several rivals.
     labels: Labels,
     provenance: Provenance,
     /// The seals from which a plaintext was disclosed.
     seals: BTreeSet<String>,
-    has_input: bool,
+    /// The maker of the fields that were disclosed about each subject.
+    makers: BTreeMap<String, String>,
 }
 
 impl<'a> Discloser<'a> {
@@ -35,7 +42,7 @@ impl<'a> Discloser<'a> {
             labels,
             provenance: Provenance::default(),
             seals: BTreeSet::new(),
-            has_input: false,
+            makers: BTreeMap::new(),
         })
     }
 
@@ -46,56 +53,82 @@ impl<'a> Discloser<'a> {
     ) -> Result<Vec<RowOpening>, Failure> {
         let mut openings = Vec::new();
         for (row, change) in (0..).zip(changes) {
-            let mut push = |labels, Opening { blinding, value, .. }| {
-                openings.push(RowOpening { row, labels, blinding, value })
+            let change = DecodedChange::new(change, true);
+            let opened = if self.labels.are_given() {
+                self.fields(&change).await?
+            } else {
+                self.whole(&change).await?
             };
-            let mut change = DecodedChange::new(change, true);
-            let whole = match self.client.open(&change.entry.key, &change.entry.value).await {
-                Err(error) if error.kind() == ErrorKind::Sealed => None,
-                opened => opened?,
-            };
-            if let Some(opening) = whole {
-                self.note_seal(&change.entry.key).await?;
-                change.entry.value.clone_from(&opening.value);
-                push(None, opening);
-            }
-            let json = str::from_utf8(&change.entry.value).ok().filter(|_| self.labels.are_given());
-            let json = json.map(without_lone_surrogates).unwrap_or_default();
-            let chosen = envelopes_at(json.as_bytes(), &|_| true)
-                .into_iter()
-                .filter(|(path, it)| self.labels.fit(path, it));
-            let chosen = Vec::from_iter(chosen.map(|(_, it)| it));
-            let written = (&change.entry.key[..], LastWrite::of(&change));
-            let belonging = self.provenance.belonging(self.client, written, &chosen).await?;
-            for input in chosen.into_iter().filter(|it| belonging.includes(it)) {
-                let opening = self.client.open_wrapped(&input).await?;
-                if let Some(opening) = opening.filter(|it| value_of(it).is_some()) {
-                    self.note_seal(input.prefix.as_bytes()).await?;
-                    self.has_input = true;
-                    push(Some((input.by, input.about)), opening);
-                }
-            }
+            openings.extend(opened.into_iter().map(|(labels, Opening { blinding, value, .. })| {
+                RowOpening { row, labels, blinding, value }
+            }));
         }
         Ok(openings)
     }
 
-    /// Names the seals that were opened.
-    pub(super) fn opened_seals(&self) -> Option<String> {
+    /// Names the seals that were opened. Fails if none was although something `stays_sealed`, as after a typo.
+    pub(super) fn finish(self, stays_sealed: bool) -> Result<Option<String>, Failure> {
         let names = Vec::from_iter(self.seals.iter().map(|it| shown(it, 200)));
-        (!names.is_empty())
-            .then(|| format!("the extract has plaintexts from these seals: {}", names.join(", ")))
+        if !names.is_empty() || !stays_sealed {
+            return Ok((!names.is_empty()).then(|| {
+                format!("the extract has plaintexts from these seals: {}", names.join(", "))
+            }));
+        }
+        Err(if !self.client.has_encryption_key() {
+            keyless("--disclose")
+        } else if self.labels.are_given() {
+            Failure::invalid(
+                "no secret field that this home can decrypt has those labels, so there is nothing to disclose; values that are sealed as a whole open only without --by, --about and --field",
+            )
+        } else {
+            Failure::invalid(
+                "no value here is sealed as a whole for this home, so there is nothing to disclose; choose secret fields with --by, --about or --field",
+            )
+        })
     }
 
-    /// Says so if the options have opened nothing, as after a typo.
-    pub(super) fn warning(&self) -> Option<String> {
-        let why = if self.labels.are_given() && !self.has_input {
-            "no secret field that this home can decrypt has those labels, so none is disclosed"
-        } else if self.seals.is_empty() {
-            "nothing is disclosed; secret fields open only as --by, --about or --field chooses them"
-        } else {
-            return None;
+    async fn whole(
+        &mut self,
+        DecodedChange { entry, .. }: &DecodedChange,
+    ) -> Result<Vec<Labelled>, Failure> {
+        let opening = match self.client.open(&entry.key, &entry.value).await {
+            Err(error) if error.kind() == ErrorKind::Sealed => None,
+            opened => opened?,
         };
-        Some(why.to_owned())
+        let Some(opening) = opening else { return Ok(Vec::new()) };
+        self.note_seal(&entry.key).await.map(|()| vec![(None, opening)])
+    }
+
+    async fn fields(&mut self, change: &DecodedChange) -> Result<Vec<Labelled>, Failure> {
+        let json =
+            str::from_utf8(&change.entry.value).map(without_lone_surrogates).unwrap_or_default();
+        let all = envelopes_at(json.as_bytes(), &|_| true).into_iter();
+        let chosen =
+            Vec::from_iter(all.filter(|(path, it)| self.labels.fit(path, it)).map(|(_, it)| it));
+        let written = (&change.entry.key[..], LastWrite::of(change));
+        let (belonging, mut opened) =
+            (self.provenance.belonging(self.client, written, &chosen).await?, Vec::new());
+        for input in chosen.into_iter().filter(|it| belonging.includes(it)) {
+            let opening = self.client.open_wrapped(&input).await?;
+            if let Some(opening) = opening.filter(|it| value_of(it).is_some()) {
+                self.refuse_rival(&input)?;
+                self.note_seal(input.prefix.as_bytes()).await?;
+                opened.push((Some((input.by, input.about)), opening));
+            }
+        }
+        Ok(opened)
+    }
+
+    /// Two organizations that send a secret about one subject may be bidding against each other.
+    fn refuse_rival(&mut self, Wrapped { by, about, .. }: &Wrapped) -> Result<(), Failure> {
+        let first = self.makers.entry(about.clone()).or_insert_with(|| by.clone());
+        if first == by {
+            return Ok(());
+        }
+        let [about, first, by] = [about, first, by].map(|it| shown(it, 80));
+        Err(Failure::invalid(format!(
+            "those labels would disclose the secrets of both {first} and {by} about {about}; choose one of them with --by"
+        )))
     }
 
     async fn note_seal(&mut self, key: &[u8]) -> Result<(), Failure> {

@@ -19,7 +19,6 @@ use super::reader::{Reader, Span};
 use crate::cli::common::closed_prefixes::closed_prefixes;
 use crate::cli::common::disclosing::Labels;
 use crate::cli::common::{require_proofs, run_blocking};
-use crate::cli::copies::destination::keyless;
 use crate::cli::output::Failure;
 
 /// What an extract has to prove.
@@ -97,13 +96,9 @@ impl ExtractRequest {
         })
         .await?;
         file.rewind().map_err(failed)?;
-        if discloser.is_some() && facts["sealed"] != 0 && !client.has_encryption_key() {
-            return Err(keyless("--disclose"));
-        }
-        let (mut notes, mut warnings) = (reader.edges.clone(), reader.warnings());
+        let (mut notes, warnings) = (reader.edges.clone(), reader.warnings());
         if let Some(discloser) = discloser {
-            notes.extend(discloser.opened_seals());
-            warnings.extend(discloser.warning());
+            notes.extend(discloser.finish(facts["sealed"] != 0)?);
         }
         Ok(Extract { file, length, facts, notes, warnings })
     }

@@ -26,22 +26,31 @@ pub(crate) struct ProofOptions {
     /// Writes an extract: one signed file that proves these rows, and that none is missing, to anybody who has the genesis
     #[arg(long, value_name = "FILE", conflicts_with_all = ["out", "layout", "accept_incomplete"])]
     proof: Option<PathBuf>,
-    /// Opens and proves each value that is sealed as a whole, and the secret fields that --by, --about or --field chooses
+    /// Opens and proves the values that are sealed as a whole, or else the secret fields that --by, --about or --field chooses
     #[arg(long, requires = "proof")]
     disclose: bool,
     #[command(flatten)]
     labels: Labels,
-    /// Has more voters sign the extract than the f+1 that each one has: quorum
+    /// Asks a quorum of the voters to sign the extract, instead of f+1: quorum
     #[arg(long, value_name = "COUNT", requires = "proof")]
     signers: Option<SignerCount>,
-    /// Has this organization of the genesis, or this public key, sign the extract
+    /// Asks this organization of the genesis, or this public key, to sign the extract
     #[arg(long, value_name = "SIGNER", requires = "proof")]
     signed_by: Vec<String>,
 }
 
 impl ProofOptions {
-    pub(crate) fn are_given(&self) -> bool {
-        self.proof.is_some()
+    /// Whether an extract is asked for. The parser does not miss `--proof` while an option that excludes it is given.
+    pub(crate) fn are_given(&self) -> Result<bool, Failure> {
+        let Self { proof, disclose, labels, signers, signed_by } = self;
+        if proof.is_none()
+            && (*disclose || labels.are_given() || signers.is_some() || !signed_by.is_empty())
+        {
+            return Err(Failure::invalid(
+                "--disclose, --signers and --signed-by are for an extract, and no sheet is signed; give --proof FILE in place of --out",
+            ));
+        }
+        Ok(proof.is_some())
     }
 
     /// Writes the extract of a key, or of all keys that begin with it.
@@ -85,6 +94,13 @@ impl ProofOptions {
             .await?;
         notes.iter().for_each(|it| note(it));
         warnings.iter().for_each(|it| warn(it));
+        if facts["count"] == 0 {
+            warn(if is_prefix {
+                "the extract is empty; check the prefix and the time"
+            } else {
+                "the extract is empty; --prefix takes all keys that start with this one"
+            });
+        }
         if common.format(Format::Simple) == Format::Json && !output.is_standard_output() {
             return print_json(&facts).map(|()| ExitCode::Ok);
         }

@@ -58,7 +58,7 @@ impl Period {
             || observer.is_some()
             || past.names_archive()
             || decryption.decrypt
-            || proof.are_given();
+            || proof.are_given()?;
         if !is_given && past.are_given() {
             return Err(Failure::invalid("--zone needs a period, such as --since 2026-03-01"));
         }
@@ -71,7 +71,7 @@ impl Period {
         key: Vec<u8>,
         limit: Option<u32>,
     ) -> Result<ExitCode, Failure> {
-        if self.proof.are_given() {
+        if self.proof.are_given()? {
             let time =
                 (Span::Period(self.since, self.until), self.past.zone_of_extract(self.observer)?);
             return self.proof.run(common, (key, self.prefix), time, &self.decryption).await;

@@ -31,6 +31,12 @@ impl<'a> Input<'a> {
 
     fn text(self) -> Result<String, Failure> {
         let (path, mut bytes) = (self.path, Vec::new());
+        if self.is_extract() {
+            return Err(Failure::invalid(format!(
+                "{} is an extract, and a receipt is needed here",
+                path.display()
+            )));
+        }
         let read = self.bytes.take(RECEIPT_BYTES_MAX as u64 + 1).read_to_end(&mut bytes);
         read.map_err(|error| Failure::file("read", path, &error))?;
         text_of(&bytes).map_err(|why| not_proven(path, why))

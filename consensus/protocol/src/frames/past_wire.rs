@@ -89,7 +89,9 @@ pub enum NoSignature {
     #[error("has another block {0}")]
     OtherBlock(Sequence),
     /// This block may not list all keys whose lease ended in it.
-    #[error("cannot list all deletes of block {0}, which was full when leases ended in it")]
+    #[error(
+        "cannot list all deletes of block {0}, which was full when leases ended in it, so a period has to end before it or begin after it"
+    )]
     FullBlock(Sequence),
     /// The scope or a cursor is not valid.
     #[error("finds the query malformed")]

@@ -52,6 +52,7 @@ pub(crate) struct Form {
     sum: String,
     /// Whether the auditor has asked for the sheet of an extract.
     saves: bool,
+    accept_incomplete: String,
     now_ms: u64,
 }
 
@@ -194,7 +195,8 @@ fn prove_extract(
         return Err(NO_TOKEN.with("it is an extract"));
     }
     let rows = ExtractRows::open(&files.receipt[..], genesis, pins, &demanded(form, genesis)?)?;
-    let (verified, report) = extract::read(rows, form.sum.trim(), form.saves)?;
+    let (verified, report) =
+        extract::read(rows, form.sum.trim(), (form.saves, !form.accept_incomplete.is_empty()))?;
     check_age(verified.time(), form, genesis)?;
     let ([before, after], signers) = (verified.claim(), Vec::from_iter(verified.signers()));
     let fact = spans![before, quoted(&verified.scope.key), after];

@@ -10,7 +10,7 @@ use std::io::Cursor;
 use crate::report::{Line, PageReport, Section, Span, spans};
 use crate::sum::Sum;
 
-/// The largest extract. Its sheet takes up to three times as much memory again.
+/// The largest extract. A sheet with many columns may still exhaust the memory, and the page then points to the command.
 pub(crate) const BYTES_MAX: usize = 256 << 20;
 
 const IN_MEMORY: &str = "memory can be written";
@@ -24,17 +24,17 @@ pub(crate) fn is_in(start: &[u8]) -> bool {
 pub(crate) fn read<'a>(
     mut rows: ExtractRows<'a, &[u8]>,
     field: &str,
-    saves: bool,
+    (saves, accepts_incomplete): (bool, bool),
 ) -> Result<(VerifiedExtract<'a>, PageReport), ExtractError> {
     let memory = || Box::new(Cursor::new(Vec::new()));
     let (mut sheet, mut sum) = (
         saves.then(|| rows.sheet([memory(), memory()])),
-        (!field.is_empty()).then(|| Sum::of(field)),
+        (!field.is_empty()).then(|| Sum::of(field, rows.is_period())),
     );
     while let Some(page) = rows.next_page()? {
         for row in page {
             sheet.iter_mut().for_each(|sheet| row.push_to(sheet).expect(IN_MEMORY));
-            sum.iter_mut().for_each(|sum| sum.add(row.value().unwrap_or_default()));
+            sum.iter_mut().for_each(|sum| sum.add(&row));
         }
     }
     let (verified, mut report) =
@@ -58,8 +58,10 @@ pub(crate) fn read<'a>(
             vec![spans![format!("Disclosed and proven: {disclosed}. Still sealed: {sealed}.")]],
         );
     }
-    sum.into_iter().for_each(|sum| add("Sum", sum.lines(verified.rows)));
-    sheet.into_iter().for_each(|sheet| add("The sheet", save(sheet, &mut report.sheet)));
+    sum.into_iter().for_each(|sum| add("Sum", sum.lines()));
+    sheet
+        .into_iter()
+        .for_each(|sheet| add("The sheet", save(sheet, accepts_incomplete, &mut report.sheet)));
     report.account = format!("{}\n", verified.verdict());
     for signer in verified.signers() {
         report.account += &format!("attested by: {}\n", description::quoted(&signer.to_string()));
@@ -72,9 +74,9 @@ pub(crate) fn read<'a>(
 }
 
 /// Writes a sheet, and returns what its reader should know.
-fn save(mut sheet: Sheet, out: &mut Vec<u8>) -> Vec<Line> {
-    if sheet.settle().expect(IN_MEMORY) {
-        let advice = ". The command conclave receipt verify can save it with --accept-incomplete.";
+fn save(mut sheet: Sheet, accepts_incomplete: bool, out: &mut Vec<u8>) -> Vec<Line> {
+    if sheet.settle().expect(IN_MEMORY) && !accepts_incomplete {
+        let advice = ". The last box under “Demand more signers” saves it anyway.";
         return vec![spans![Span::Alarm("It was not saved"), ", because ", TOO_WIDE, advice]];
     }
     let remarks = counted_remarks(sheet.remarks())

@@ -27,7 +27,7 @@ export function rowsCard() {
   };
   const table = h("select", { "aria-label": "Table", onchange: restart });
   const filter = h("input", { type: "search", name: "filter", spellcheck: "false", oninput: soon });
-  const at = h("input", { type: "search", name: "at", placeholder: "now", spellcheck: "false", title: "A day in UTC such as 2026-12-31, a time such as 2026-12-31T17:00, or block:N", onchange: restart,
+  const at = h("input", { type: "search", name: "at", placeholder: "now", spellcheck: "false", title: "A month or day in UTC such as 2026-12 or 2026-12-31, a time such as 2026-12-31T17:00, or block:N", onchange: restart,
     // Escape clears the field without a `change`.
     oninput: () => at.value || restart() });
   const decrypts = h("input", { type: "checkbox", onchange: restart });

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use conclave_client_lib::browse::{Browser, HistoryCursor, HistoryOptions};
 use conclave_config::text::decode;
+use conclave_protocol::receipt::extract::FORMAT_PREFIX;
 use conclave_protocol::receipt::{AnyReceipt, Demand};
 use conclave_protocol::types::{RequestPosition, Sequence};
 use conclave_verdict::Verified;
@@ -116,6 +117,11 @@ impl Api {
         // A large file takes a while, and this thread serves all connections.
         let verified = tokio::task::spawn_blocking(move || {
             let _turn = turn;
+            if file.starts_with(FORMAT_PREFIX) {
+                return Err(ProblemKind::Malformed.because(
+                    "this route takes no extract; check it with `conclave receipt verify`",
+                ));
+            }
             let text = decode(&file)
                 .map_err(|_| ProblemKind::Malformed.because("the body is not text"))?;
             serde_json::from_str::<IgnoredAny>(&text).map_err(|error| {

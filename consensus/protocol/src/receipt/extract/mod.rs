@@ -117,7 +117,7 @@ pub enum ExtractError {
     Opening(u64),
     /// The pin has a later change of members.
     #[error(
-        "the pin shows that the voters who signed it have changed since; ask for a new extract"
+        "the pin shows that the voters have changed since it was signed; ask for a new extract"
     )]
     Superseded,
     /// It contradicts the pin.
