@@ -6,6 +6,10 @@ use conclave_protocol::outcome::Refusal;
 
 use crate::error::{ClientError, refusal_words};
 
+/// The error at cluster version 1. A new cluster leaves that by itself, so its founders need not hear of versions.
+pub(crate) const NOT_SWITCHED: &str = "the cluster cannot do this yet; a new one can a moment after it has started, and for an older one \
+    `conclave status` shows what it waits for";
+
 /// The reason why a call, a listing or a barrier has no result.
 #[derive(Debug, thiserror::Error)]
 pub enum CallFailure {
@@ -16,7 +20,7 @@ pub enum CallFailure {
     #[error("{}", refusal_words(.0))]
     Refused(CallError),
     /// The cluster still has version 1.
-    #[error("{}; `conclave status` shows whose consent is missing", CallError::NotSwitched)]
+    #[error("{NOT_SWITCHED}")]
     NotSwitched,
 }
 

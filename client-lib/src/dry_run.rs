@@ -1,5 +1,6 @@
 //! Dry runs, which show what a call would do now. The ledger does not record a dry run, but the replicas see its input.
 
+use crate::governance::needs_version;
 use conclave_application::Input;
 use conclave_protocol::applications::{Advice, DryRun, Inquiry};
 use conclave_protocol::frames::read_wire::Consistency;
@@ -65,9 +66,7 @@ impl Client {
                 .await?;
         }
         if !self.has_version_4().await {
-            let why = "a dry run needs cluster version 4, to which the cluster switches once its operators have run \
-                `conclave-node consent 4`";
-            return Err(ClientError::Invalid(why.to_owned()));
+            return Err(needs_version("a dry run", ClusterVersion::FOURTH));
         }
         let (application, json) = (application.to_owned(), json.into_owned());
         let inquiry = Inquiry::DryRun { application, input, json, time: now() };

@@ -20,6 +20,7 @@ use conclave_protocol::types::{ClientId, Sequence, Timestamp};
 use conclave_protocol::version::ClusterVersion;
 use std::time::{Duration, Instant};
 
+use crate::call_failure::NOT_SWITCHED;
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::screening::check_unopened;
@@ -57,10 +58,7 @@ impl Governed {
 #[non_exhaustive]
 pub enum GovernError {
     /// The cluster is at version 1, and has changed nothing.
-    #[error(
-        "the cluster has not switched to version 2, which this needs; it switches once its operators have run \
-         `conclave-node consent 2`, and `conclave status` shows who has"
-    )]
+    #[error("{NOT_SWITCHED}")]
     NotSwitched,
     /// The cluster denied the operation, and has changed nothing.
     #[error("{0}")]
@@ -312,9 +310,7 @@ impl Client {
 
 /// The error for something that needs a later cluster version.
 pub(crate) fn needs_version(what: &str, version: ClusterVersion) -> ClientError {
-    ClientError::Invalid(format!(
-        "{what} needs cluster version {version}, to which the cluster switches once its operators have run `conclave-node consent {version}`"
-    ))
+    ClientError::Invalid(version.is_needed_by(what))
 }
 
 /// The highest bytes that sort before this key, so that a page of clients begins with it.

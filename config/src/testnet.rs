@@ -21,16 +21,18 @@ use crate::genesis::{CLIENTS_MAX, ORGANIZATIONS_MAX};
 use crate::home::client_home::{sign_for_any_use, write_client, write_with_new_key};
 use crate::home::consent_file::ConsentFile;
 use crate::home::owner_file::{self, OwnerFile};
+use crate::home::seals_file::SealsFile;
 use crate::home::{self, NewReplica};
 use crate::parse::address::{Address, AddressError};
 use crate::parse::document::shown;
 use crate::parse::name;
 use conclave_crypto::{Digest, SecretKey};
+use conclave_protocol::join::Join;
 use conclave_protocol::limits;
 use conclave_protocol::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
 use conclave_protocol::protocols::Protocol;
 use conclave_protocol::types::{Epoch, ReplicaId};
-use conclave_protocol::version::{ClusterVersion, LeftBehind};
+use conclave_protocol::version::ClusterVersion;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -276,16 +278,17 @@ fn write<E: From<ConfigError>>(
         key.write_pem(path.join("key"))?;
         Ok(path)
     };
-    let mut nodes = Vec::with_capacity(replica_keys.len());
+    let (mut nodes, mut owners) = (Vec::new(), Vec::new());
     for (member, key) in genesis.membership.members.iter().zip(replica_keys) {
         let path = new_home(format!("node{}", member.id), key)?;
         let http = home::default_http(member);
         home::write_node(&path, genesis, member, key, &place, http, &mut *prepare)?;
         if version != ClusterVersion::FIRST {
-            write_governance(&path, genesis, member, version)?;
+            owners.push(write_governance(&path, genesis, member, version)?);
         }
         nodes.push(path);
     }
+    introduce(&owners, genesis.cluster())?;
     let mut clients = Vec::with_capacity(client_keys.len());
     for (i, key) in client_keys.iter().enumerate() {
         let path = new_home(format!("client{i}"), key)?;
@@ -295,19 +298,24 @@ fn write<E: From<ConfigError>>(
     Ok((nodes, clients))
 }
 
-/// Writes a replica's consent and makes its owner. The consent may leave anybody behind, so that a testnet also switches
-/// if only a quorum of its replicas is started.
+/// Writes a replica's consent and makes its owner. Returns the owner's home and statement.
 fn write_governance(
     home: &Path,
     genesis: &Genesis,
     member: &Member,
     version: ClusterVersion,
-) -> Result<(), ConfigError> {
-    ConsentFile { version, leaves_behind: LeftBehind::Anybody }.give(home)?;
+) -> Result<(PathBuf, Join), ConfigError> {
+    ConsentFile::of_founder(version).give(home)?;
     let (directory, cluster) = (home.join(owner_file::HOME_NAME), genesis.cluster());
     let (path, organization) = ("../../genesis.toml", &member.organization);
     let owner = write_with_new_key(&directory, cluster, path, organization, sign_for_any_use)?;
-    OwnerFile::first(home, member, owner).map(drop)
+    Ok((directory, OwnerFile::first(home, member, owner)?.owner.value))
+}
+
+/// Makes the owners, which are given with their homes, trust each other's encryption keys.
+fn introduce(owners: &[(PathBuf, Join)], cluster: Digest) -> Result<(), ConfigError> {
+    let all = || owners.iter().map(|(_, owner)| owner);
+    owners.iter().try_for_each(|(home, _)| SealsFile::keep_founders(home, cluster, all()))
 }
 
 /// Refuses a directory that is not empty. Returns whether it exists.

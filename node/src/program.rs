@@ -92,7 +92,7 @@ enum Command {
     Manual(ManualArgs),
 }
 
-#[derive(clap::Args)]
+#[derive(Default, clap::Args)]
 struct StartArgs {
     /// The replica's home: the directory of node.toml.
     #[arg(long, value_name = "DIR", env = "CONCLAVE_HOME")]
@@ -165,7 +165,12 @@ fn run(command: Command, home: Option<&PathBuf>) -> Result<ExitCode, CommandErro
     match command {
         Command::Testnet(args) => testnet::run(args).map(|()| ExitCode::Ok),
         Command::CheckGenesis(args) => check_genesis::run(args).map(|()| ExitCode::Ok),
-        Command::Init(args) => init::run(args).map(|()| ExitCode::Ok),
+        Command::Init(args) => {
+            let (home, stop_on_eof) = (args.home.clone(), args.stop_on_eof);
+            let then = args.start.then(|| StartArgs { home, stop_on_eof, ..StartArgs::default() });
+            init::run(args)?;
+            then.map_or(Ok(()), start).map(|()| ExitCode::Ok)
+        }
         Command::Prepare(args) => prepare::run(args).map(|()| ExitCode::Ok),
         Command::Probe(args) => probe::run(args).map(|()| ExitCode::Ok),
         Command::Keygen(args) => keygen::run(args).map(|()| ExitCode::Ok),

@@ -445,7 +445,8 @@ fn agree_on(base: &Path, homes: &[PathBuf], setup: &Setup) {
     }
     let clients = (0..setup.clients).map(|client| base.join(format!("client{client}")));
     let owners = homes.iter().map(|home| home.join("owner")).filter(|home| home.exists());
-    for file in clients.chain(owners).map(|home| home.join("client.toml")) {
+    let founders = owners.clone().map(|home| home.join("seals.json"));
+    for file in clients.chain(owners).map(|home| home.join("client.toml")).chain(founders) {
         let text = fs::read_to_string(&file).expect("testnet wrote it");
         fs::write(&file, text.replace(&before.to_string(), &after.to_string()))
             .expect("our own file");

@@ -50,6 +50,8 @@ pub use conclave_protocol::sealing::inputs::Wrapped;
 pub use handing_out::HandedOut;
 #[doc(hidden)]
 pub use owner::SealChange;
+#[doc(hidden)]
+pub use recipients::PartnerKey;
 
 use conclave_client_core::secrets::decryption;
 use conclave_crypto::envelope::Envelope;

@@ -148,9 +148,7 @@ impl Client {
             return Err(ClientError::unreadable("it does not fit the request").into());
         };
         if !overview.configuration.has(ClusterVersion::FOURTH) {
-            let why = "sealed prefixes need cluster version 4, to which the cluster switches once its operators have run \
-                `conclave-node consent 4`";
-            return Err(ClientError::Invalid(why.to_owned()).into());
+            return Err(needs_version("a sealed prefix", ClusterVersion::FOURTH).into());
         }
         self.read_list(Consistency::Linearizable, Instant::now()).await?;
         SealOwner::new(self.key(), self.cluster(), *overview, self.known_seals())

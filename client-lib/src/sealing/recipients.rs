@@ -8,12 +8,24 @@ use conclave_protocol::frames::read_wire::Consistency;
 use conclave_protocol::governance::extended::{Operation, Reply};
 use conclave_protocol::governance::seals::Recipient;
 use conclave_protocol::version::ClusterVersion;
+use std::collections::BTreeMap;
 use std::time::Instant;
 
 use super::owner::require_done;
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::governance::{GovernError, needs_version};
+
+/// What an owner's home knows of a partner's encryption key.
+#[derive(Clone, Debug)]
+pub enum PartnerKey {
+    /// An owner that the home knows has signed this one.
+    Trusted(Box<Signed<Recipient>>),
+    /// The partner is a founder, and has not published a key yet.
+    Unpublished,
+    /// The partner has joined later or has another owner now, so only its recipient file introduces it.
+    NeedsFile,
+}
 
 #[doc(hidden)]
 impl Client {
@@ -44,11 +56,29 @@ impl Client {
         require_done(self.order_extended(&publish, Instant::now()).await?.1)
     }
 
-    /// The newest key of an organization: that of `file`, of the last file that this home has used, or one that the signer of
-    /// either has published since.
+    /// What this home knows of the key of each other organization.
     ///
     /// # Errors
-    /// As [`Self::recipient`], and if that signer is no longer an owner, or the home has no file.
+    /// As [`Self::recipient`].
+    pub async fn partner_keys(&self) -> Result<BTreeMap<String, PartnerKey>, GovernError> {
+        let (owner, mut found) = (self.ownership().await?, BTreeMap::new());
+        let names = owner.overview.governance.organizations.keys();
+        for name in names.filter(|name| **name != owner.organization) {
+            let key = match self.newest_known(&owner, name, None).await? {
+                Some(key) => PartnerKey::Trusted(Box::new(key)),
+                None if self.awaits_founder(&owner, name)? => PartnerKey::Unpublished,
+                None => PartnerKey::NeedsFile,
+            };
+            found.insert(name.clone(), key);
+        }
+        Ok(found)
+    }
+
+    /// The newest key of an organization: that of `file`, of the last file that this home has used, or one that the signer of
+    /// either has published since. Without a file, it is the one that the organization's founding owner has published.
+    ///
+    /// # Errors
+    /// As [`Self::recipient`], and if that signer is no longer an owner, or the home knows none.
     pub async fn newest_recipient(
         &self,
         organization: &str,
@@ -61,12 +91,22 @@ impl Client {
             )
         } else if let Some(newest) = self.newest_known(&owner, organization, file).await? {
             return Ok(newest);
+        } else if self.awaits_founder(&owner, organization)? {
+            format!(
+                "{organization:?} has not published its key yet; its owner does that with `conclave sealed setup`"
+            )
         } else {
             format!(
                 "this home has no current recipient file of {organization:?}; its owner makes one with `conclave sealed recipient`, and you give it once"
             )
         };
         Err(ClientError::Invalid(why).into())
+    }
+
+    /// Whether this home would trust the key of a founder that has not published one yet.
+    fn awaits_founder(&self, owner: &SealOwner, organization: &str) -> Result<bool, ClientError> {
+        let is_founder = self.seal_state().file()?.founders.contains_key(organization);
+        Ok(is_founder && owner.seals.newest_key(organization).is_none())
     }
 
     /// As [`Self::newest_recipient`]; `None` unless the cluster would accept the key.
@@ -79,15 +119,45 @@ impl Client {
         if organization == owner.organization {
             return Ok(Some(self.own_recipient(owner, false)?.0));
         }
-        let files = given.into_iter().chain(self.seal_state().file()?.recipient(organization));
-        let (show, mut published) = (Operation::ShowKey(organization.to_owned()), None);
+        let mut home = self.seal_state().file()?;
+        let files = Vec::from_iter(given.into_iter().chain(home.recipient(organization)));
+        let founders = home.founders.remove(organization).unwrap_or_default();
+        let published = self.key_in_ledger(owner, organization).await?;
+        Ok(owner.newest_key(organization, (files, &founders), published))
+    }
+
+    /// An organization's newest key as the ledger shows it. Nothing says yet that its signer is authentic.
+    async fn key_in_ledger(
+        &self,
+        owner: &SealOwner,
+        organization: &str,
+    ) -> Result<Option<Signed<Recipient>>, ClientError> {
+        let Some(newest) = owner.seals.newest_key(organization) else { return Ok(None) };
+        let is_newest =
+            |it: &Recipient| it.organization == organization && it.number >= newest.number;
+        let show = Operation::ShowKey(organization.to_owned());
         if owner.overview.configuration.has(ClusterVersion::FIFTH)
-            && let Some(Reply::Key(key)) =
+            && let Some(Reply::Key(Some(key))) =
                 self.read_extended(&show, Consistency::Linearizable, Instant::now()).await?
+            && is_newest(&key.value)
         {
-            published = key.map(|it| *it);
+            return Ok(Some(*key));
         }
-        Ok(owner.newest_key(organization, files.collect(), published))
+        // A key that a seal has used cannot be published any more, but each seal has the key of its sealer.
+        let Some(seal) = owner.seals.prefixes.iter().find(|it| it.organization == organization)
+        else {
+            return Ok(None);
+        };
+        let found = self
+            .old_generation(
+                &seal.prefix,
+                seal.generation,
+                Consistency::Linearizable,
+                Instant::now(),
+            )
+            .await?;
+        let mut keys = found.iter().flat_map(|it| &it.wraps).map(|it| &it.recipient);
+        Ok(keys.find(|it| is_newest(&it.value)).cloned())
     }
 
     /// The present key of this owner, or the next one. The ledger records the key's number, so the home needs no backup.

@@ -3,17 +3,15 @@
 use clap::Command;
 use std::fmt::Write as _;
 
-/// Each heading with its commands, in the order of `docs/reference/commands.md`.
+/// Each heading with its commands. The first three have all that a new cluster needs, and fit on one screen.
 const GROUPS: [(&str, &[&str]); 11] = [
-    (
-        "Read and write",
-        &["put", "get", "delete", "cas", "txn", "compact", "watch", "import", "export", "mirror"],
-    ),
-    ("Confidential values", &["sealed"]),
-    ("Applications", &["call", "query", "lookup", "events", "applications", "application"]),
-    ("Leases, locks and elections", &["lease", "lock", "elect", "token"]),
-    ("Serve etcd's API", &["gateway"]),
+    ("Set up a cluster", &["join-file", "genesis", "sealed", "gateway"]),
+    ("Read and write", &["put", "get", "delete", "cas", "txn", "watch"]),
     ("Inspect a cluster", &["status", "doctor", "view", "members", "organizations", "limits"]),
+    ("Applications", &["call", "query", "lookup", "events", "applications", "application"]),
+    ("Browse the ledger and check proofs", &["history", "block", "receipt", "evidence"]),
+    ("Move data in and out", &["import", "export", "mirror"]),
+    ("Leases, locks and elections", &["lease", "lock", "elect", "token"]),
     (
         "Change members, clients and limits",
         &[
@@ -27,9 +25,8 @@ const GROUPS: [(&str, &[&str]); 11] = [
             "clients",
         ],
     ),
-    ("Browse the ledger and check proofs", &["history", "block", "receipt", "anchor", "evidence"]),
     ("Measure and try", &["bench", "demo"]),
-    ("Set up a cluster", &["join-file", "genesis", "recover"]),
+    ("Maintain an old ledger", &["compact", "anchor", "recover"]),
     ("Help", &["completions", "manual"]),
 ];
 
@@ -100,9 +97,10 @@ mod tests {
         let help = with_groups(Arguments::command()).render_help().to_string();
         let mut rest = help.as_str();
         for part in [
-            "Usage: conclave [OPTIONS] <COMMAND>\n\nRead and write:\n  put            Sets a key\n",
+            "Usage: conclave [OPTIONS] <COMMAND>\n\nSet up a cluster:\n  join-file  ",
+            "\n\nRead and write:\n  put            Sets a key\n",
             "Removes a key [alias: del]\n",
-            "\n\nServe etcd's API:\n  gateway  ",
+            "\n\nMaintain an old ledger:\n  compact  ",
             "\n  help  ",
             "\n\nOptions:\n",
             "--home",

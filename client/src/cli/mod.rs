@@ -111,7 +111,7 @@ enum Command {
     Export(export::Export),
     /// Keeps a table of PostgreSQL equal to the keys under a prefix
     Mirror(mirror::Mirror),
-    /// Serves etcd's API, so that etcd's tools and libraries work with this cluster
+    /// Serves the ledger to your programs, as JSON over HTTP and as etcd's API
     Gateway(gateway::Gateway),
     /// Lists every version of a key with its author, time and block, and checks that none is missing
     History(proofs::history::HistoryCommand),
@@ -131,7 +131,7 @@ enum Command {
     Limits,
     /// Lists, adds and revokes clients
     Clients(governance::clients::Clients),
-    /// Seals a prefix, so that only chosen organizations can read its values
+    /// Sets up prefixes whose values only chosen organizations can read
     Sealed(governance::sealed::Sealed),
     /// Proposes a change of the replicas, organizations, limits, owners or applications
     Propose(governance::propose::Propose),

@@ -30,6 +30,12 @@ pub struct ConsentFile {
 }
 
 impl ConsentFile {
+    /// A founder's consent. It waits for nobody, so that a new cluster is whole as soon as a quorum of its founders runs.
+    #[must_use]
+    pub fn of_founder(version: ClusterVersion) -> Self {
+        Self { version, leaves_behind: LeftBehind::Anybody }
+    }
+
     /// Reads the consent of a home; `None` if its operator has given none.
     ///
     /// # Errors

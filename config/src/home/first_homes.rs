@@ -5,6 +5,7 @@ use super::client_config::{self, ClientConfig};
 use super::client_home::{JOIN_FILE_NAME, write_client};
 use super::file_names;
 use super::members_file::MembersFile;
+use super::seals_file::SealsFile;
 use crate::client_key::{self, KeySource, UnwrittenKey};
 use crate::error::ConfigError;
 use crate::files::{HomePaths, write_file};
@@ -152,6 +153,21 @@ pub fn finish(home: &Path, genesis: &Genesis, members: &MembersFile) -> Result<(
     write_file(&home.join(&place.genesis), &render(genesis))?;
     members.store(home, genesis)?;
     write_client(home, genesis.cluster(), &place)
+}
+
+/// As [`finish`], for a founder. An owner's home also learns the other founders' owners.
+///
+/// The genesis does not name them, but it names the clients that have signed for them, so its fingerprint covers them too.
+///
+/// # Errors
+/// When something cannot be written.
+pub fn finish_founder(home: &Path, founding: &Founding) -> Result<(), ConfigError> {
+    finish(home, &founding.genesis, &MembersFile::default())?;
+    let owners = || founding.keys.values().map(|keys| &keys.owner.value);
+    if owners().any(|owner| client_key::is_in(home, owner.key)) {
+        SealsFile::keep_founders(home, founding.genesis.cluster(), owners())?;
+    }
+    Ok(())
 }
 
 fn require_organization(home: &Path, name: &str) -> Result<(), ConfigError> {

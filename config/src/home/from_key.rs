@@ -14,7 +14,7 @@ use crate::genesis;
 use conclave_crypto::{PublicKey, SecretKey};
 use conclave_protocol::membership::{Genesis, Member};
 use conclave_protocol::protocols::Protocol;
-use conclave_protocol::version::{ClusterVersion, LeftBehind};
+use conclave_protocol::version::ClusterVersion;
 use std::path::Path;
 
 /// Writes the files that the home lacks, and returns the replica's entry. The home may still have `data/`. `members` is a
@@ -75,8 +75,7 @@ fn restore_if(
         super::replica_keys::save_entry(home, &key, &member)?;
     }
     if options.version > ClusterVersion::FIRST {
-        let leaves_behind = LeftBehind::Named(Vec::new());
-        ConsentFile { version: options.version, leaves_behind }.give(home)?;
+        ConsentFile::of_founder(options.version).give(home)?;
     }
     let http = options.http_address.or_else(|| default_http(&member));
     // A `node.toml.partial` would tell `init` that the journal beside it never ran, so this takes another name.

@@ -7,7 +7,7 @@
 //! | `key`             | yes  | yes    | the private key, unless it lies elsewhere |
 //! | `data/`           | yes  |        | journal and ledger                        |
 //! | `members.json`    | yes  | yes    | see [`members_file`]; absent until the members change |
-//! | `seals.json`, `encryption-key.N` | | yes | see [`seals_file`] and [`encryption_keys`]; absent until a prefix is sealed |
+//! | `seals.json`, `encryption-key.N` | | yes | see [`seals_file`] and [`encryption_keys`] |
 //! | `consent.toml`    | yes  |        | see [`consent_file`] |
 //! | `owner.toml`, `owner/`, `complete.join` | yes |    | see [`owner_file`] |
 //! | `replica.join`, `next-key` | yes | | see [`replica_keys`] |
@@ -256,7 +256,9 @@ pub fn join<E: From<ConfigError>>(
         join_file::save(home.join(replica_keys::JOIN_FILE_NAME), &join)?;
         key.write_pem(home.join("key")).map_err(ConfigError::from)?;
         members.store(home, &genesis)?;
-        consent(ClusterVersion::NEWEST).give(home)?;
+        // Its cluster may have an earlier version, and only an operator leaves others behind.
+        let leaves_behind = LeftBehind::Named(Vec::new());
+        ConsentFile { version: ClusterVersion::NEWEST, leaves_behind }.give(home)?;
         if let Some(owner) = &options.owner {
             name_owner(home, replica, owner)?;
         }
@@ -279,12 +281,7 @@ fn require_new_id(
     }
 }
 
-/// A new replica's consent, which leaves nobody behind.
-fn consent(version: ClusterVersion) -> ConsentFile {
-    ConsentFile { version, leaves_behind: LeftBehind::Named(Vec::new()) }
-}
-
-/// Writes a new replica's consent, and names its owner.
+/// Writes a founder's consent, and names its owner.
 fn write_governance(
     home: &Path,
     replica: &NewReplica<'_>,
@@ -296,7 +293,7 @@ fn write_governance(
     }
     name_owner(home, replica, owner)?;
     // A consent is final, so it follows everything that may be refused.
-    consent(version).give(home).map(drop)
+    ConsentFile::of_founder(version).give(home).map(drop)
 }
 
 fn name_owner(

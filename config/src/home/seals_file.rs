@@ -9,7 +9,9 @@ use crate::error::ConfigError;
 use crate::files::replace_file;
 use conclave_crypto::{Digest, Signed};
 use conclave_protocol::governance::seals::{Recipient, Seal, Seals};
+use conclave_protocol::join::Join;
 use conclave_protocol::membership::ClientEntry;
+use conclave_protocol::types::ClientId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -48,6 +50,9 @@ pub struct SealsFile {
     /// In an owner's home, the organizations that it has removed from each prefix, so that a restore cannot readmit them unnoticed.
     #[serde(default)]
     pub removed: BTreeMap<String, BTreeSet<String>>,
+    /// In a founding owner's home, the owners that the join files name for each organization.
+    #[serde(default)]
+    pub founders: BTreeMap<String, BTreeSet<ClientId>>,
 }
 
 impl SealsFile {
@@ -104,6 +109,23 @@ impl SealsFile {
         }
         let text = serde_json::to_string_pretty(&after).expect("strings, numbers and lists");
         replace_file(&directory.join(FILE_NAME), &(text + "\n"))
+    }
+
+    /// Makes the home in a directory trust the encryption keys that these owners publish.
+    ///
+    /// # Errors
+    /// As [`Self::update`].
+    pub fn keep_founders<'a>(
+        directory: &Path,
+        cluster: Digest,
+        owners: impl IntoIterator<Item = &'a Join>,
+    ) -> Result<(), ConfigError> {
+        Self::update(directory, cluster, |file| {
+            file.founders.clear();
+            for Join { organization, key, .. } in owners {
+                file.founders.entry(organization.clone()).or_default().insert(*key);
+            }
+        })
     }
 
     /// Trusts this seal in place of all that overlap it, because the user has signed or confirmed it.

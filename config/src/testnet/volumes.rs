@@ -21,7 +21,7 @@ use crate::home::owner_file::OwnerFile;
 use crate::home::{self, NewReplica};
 use conclave_crypto::SecretKey;
 use conclave_protocol::membership::Genesis;
-use conclave_protocol::version::{ClusterVersion, LeftBehind};
+use conclave_protocol::version::ClusterVersion;
 use std::path::{Path, PathBuf};
 
 const CLIENTS: &str = "clients";
@@ -97,6 +97,7 @@ fn write_replicas<E: From<ConfigError>>(
     keys: &[SecretKey],
     prepare: &mut impl FnMut(&NewReplica<'_>) -> Result<(), E>,
 ) -> Result<(), E> {
+    let mut owners = Vec::new();
     for (member, key) in genesis.membership.members.iter().zip(keys) {
         let id = member.id;
         let (source, node) = (out.join(format!("source{id}")), out.join(format!("node{id}")));
@@ -111,14 +112,14 @@ fn write_replicas<E: From<ConfigError>>(
         if version == ClusterVersion::FIRST {
             continue;
         }
-        ConsentFile { version, leaves_behind: LeftBehind::Anybody }.give(&node)?;
+        ConsentFile::of_founder(version).give(&node)?;
         let (directory, cluster) = (out.join(format!("{CLIENTS}/owner{id}")), genesis.cluster());
         let (path, organization) = ("../genesis.toml", &member.organization);
         let owner = write_with_new_key(&directory, cluster, path, organization, sign_for_any_use)?;
         join_file::save(source.join(OWNER), &owner)?;
-        OwnerFile::first(&node, member, owner)?;
+        owners.push((directory, OwnerFile::first(&node, member, owner)?.owner.value));
     }
-    Ok(())
+    Ok(super::introduce(&owners, genesis.cluster())?)
 }
 
 fn write_clients(volume: &Path, genesis: &Genesis, keys: &[SecretKey]) -> Result<(), ConfigError> {

@@ -45,6 +45,14 @@ impl ClusterVersion {
         None
     }
 
+    /// The error for `what`, which needs this version in a cluster that has an earlier one.
+    #[must_use]
+    pub fn is_needed_by(self, what: &str) -> String {
+        format!(
+            "{what} needs cluster version {self}, to which the cluster switches once its operators have run `conclave-node consent {self}`"
+        )
+    }
+
     /// The reason with which a replica halts at a decided switch to this version.
     #[must_use]
     pub fn lacks_consent(self) -> String {

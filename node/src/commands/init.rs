@@ -36,7 +36,13 @@ pub struct InitArgs {
     key: Option<PathBuf>,
     /// The home to make: absent, empty, or holding nothing but the key and the genesis.
     #[arg(long, value_name = "DIR")]
-    home: PathBuf,
+    pub(crate) home: PathBuf,
+    /// With --founders: run the replica at once. From then on, use `start`.
+    #[arg(long, requires = "founders")]
+    pub(crate) start: bool,
+    /// With --start: stop when standard input ends.
+    #[arg(long, requires = "start")]
+    pub(crate) stop_on_eof: bool,
     /// Where the replica serves HTTP [default: loopback, the client port plus one].
     #[arg(long, value_name = "IP:PORT")]
     http_address: Option<SocketAddr>,

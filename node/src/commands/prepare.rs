@@ -13,7 +13,7 @@ use tokio::signal::unix::{SignalKind, signal};
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The options that name a replica's source.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct SourceArgs {
     /// A directory with genesis.toml and the replica's key, from which a lost home is made again.
     #[arg(long, env = "CONCLAVE_SOURCE", value_name = "DIR", requires = "cluster_version")]

@@ -12,6 +12,7 @@ mod recovery;
 mod renewal;
 mod requests;
 mod secret_fields;
+mod setup;
 mod takeover;
 
 use conclave_tests::shell::Shell;

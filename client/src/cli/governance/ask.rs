@@ -159,10 +159,7 @@ pub(super) fn require(
     if overview.configuration.has(version) {
         return Ok(());
     }
-    let why = format!(
-        "{what} needs cluster version {version}, to which the cluster switches once its operators have run `conclave-node consent {version}`"
-    );
-    Err(Failure::new(ExitCode::Refused, why))
+    Err(Failure::new(ExitCode::Refused, version.is_needed_by(what)))
 }
 
 /// The failure for an operation that did not take effect.
@@ -170,20 +167,21 @@ pub(in crate::cli) fn explain(error: GovernError) -> Failure {
     if let GovernError::Denied(denial) = &error {
         return denied(denial);
     }
-    if !matches!(
-        error,
-        GovernError::Client(ClientError::Rejected { foreign: false, unknown: false, .. })
-    ) {
+    if !is_unknown_key(&error) {
         return error.into();
     }
-    // Before the switch the replicas refuse an owner's connection, and so cannot tell it the reason.
-    let version = ClusterVersion::GOVERNED;
-    let message = format!(
-        "the cluster does not know this key: a client has to be added first, and an owner is known until it is replaced, and only once the \
-         cluster has switched to version {version}, which waits until all replicas run and, in a cluster of an earlier \
-         release, every operator has run `conclave-node consent {version}`"
-    );
+    // The replicas refuse the connection, and so cannot tell the reason.
+    let message = "the cluster does not know this key: a client has to be added first, and an owner is known from when its replica has \
+        joined the others until it is replaced; `conclave status` with a client's home shows what the cluster waits for";
     Failure::new(error.exit_code(), message)
+}
+
+/// Whether the replicas have refused a connection with this home's key.
+pub(super) fn is_unknown_key(error: &GovernError) -> bool {
+    matches!(
+        error,
+        GovernError::Client(ClientError::Rejected { foreign: false, unknown: false, .. })
+    )
 }
 
 #[cfg(test)]

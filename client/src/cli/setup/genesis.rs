@@ -6,7 +6,6 @@ use conclave_config::genesis::assemble::{self, AssembleOptions, fingerprint};
 use conclave_config::genesis::settings::limits;
 use conclave_config::genesis::warnings::warnings;
 use conclave_config::home::first_homes;
-use conclave_config::home::members_file::MembersFile;
 use conclave_config::program::command_line::on_disk;
 use conclave_protocol::protocols::Protocol;
 use serde_json::json;
@@ -62,9 +61,7 @@ impl GenesisCommand {
         let (genesis, keys) = (&founding.genesis, founding.keys.values());
         homes.iter().try_for_each(|home| first_homes::require_founder(home, &founding))?;
         assemble::save(&out, genesis)?;
-        homes
-            .iter()
-            .try_for_each(|home| first_homes::finish(home, genesis, &MembersFile::default()))?;
+        homes.iter().try_for_each(|home| first_homes::finish_founder(home, &founding))?;
         warnings(genesis).iter().for_each(|warning| warn(warning));
         let (members, cluster) = (&genesis.membership.members, genesis.cluster());
         match common.format(Format::Simple) {

@@ -1,7 +1,7 @@
 //! Decides whom an owner trusts with the secrets of a seal, and with its organization's keys.
 //!
-//! The genesis names no owners, so f+1 liars could invent both an owner and its key. A recipient file therefore introduces each
-//! partner's owner once, and a published key counts only if that owner has signed it.
+//! The genesis names no owners, so f+1 liars could invent both an owner and its key. The founders' join files or a recipient file
+//! therefore introduce each partner's owner once, and a key from the ledger counts only if that owner has signed it.
 
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
@@ -11,6 +11,7 @@ use conclave_protocol::governance::seals::{Recipient, Seal, Seals};
 use conclave_protocol::membership::ClientEntry;
 use conclave_protocol::sealing::{Draft, Keyring, SealCause, SealError};
 use conclave_protocol::types::ClientId;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The advice to a new owner, who cannot derive its predecessor's encryption keys.
@@ -58,16 +59,18 @@ impl SealOwner {
         number.max(used).saturating_add(next.into())
     }
 
-    /// The newest key of a partner that the cluster would accept: that of one of these files, or one that its signer has published.
+    /// The newest key of a partner that the cluster would accept: that of one of these files, or a later one of the same signer
+    /// that the ledger has `published`. Until a file introduces the partner's owner, its `founders` stand for that signer.
     #[must_use]
     pub fn newest_key(
         &self,
         organization: &str,
-        mut files: Vec<Signed<Recipient>>,
+        (mut files, founders): (Vec<Signed<Recipient>>, &BTreeSet<ClientId>),
         published: Option<Signed<Recipient>>,
     ) -> Option<Signed<Recipient>> {
         let published = published.filter(|Signed { value: new, .. }| {
             files.iter().any(|it| it.value.owner == new.owner && it.value.number < new.number)
+                || (files.is_empty() && founders.contains(&new.owner))
         });
         files.extend(published);
         let is_owner =

@@ -144,7 +144,7 @@ fn a_recipient_that_its_present_owner_has_not_signed_gets_no_secret() {
 
 #[test]
 fn a_published_key_counts_if_the_owner_of_a_known_file_has_signed_it() {
-    let newest = |published| acme().newest_key("bank", vec![file("bank", 2)], Some(published));
+    let newest = |it| acme().newest_key("bank", (vec![file("bank", 2)], &[].into()), Some(it));
     assert_eq!(newest(file("bank", 3)), Some(file("bank", 3)));
     let mut forged = file("bank", 3);
     forged.value.key = file("rival", 3).value.key;
@@ -159,14 +159,27 @@ fn liars_who_invent_an_owner_cannot_introduce_its_key() {
     let bank = owner.overview.governance.organizations.get_mut("bank").unwrap();
     bank.owner = Some(key("liar").public());
     for files in [Vec::new(), vec![file("bank", 1)]] {
-        assert_eq!(owner.newest_key("bank", files, Some(file_by("liar", "bank", 2))), None);
+        let known = (files, &[key("bank").public()].into());
+        assert_eq!(owner.newest_key("bank", known, Some(file_by("liar", "bank", 2))), None);
     }
+}
+
+#[test]
+fn a_founders_published_key_counts_until_a_file_introduces_another_owner() {
+    let (founders, published) = ([key("bank").public()].into(), Some(file("bank", 3)));
+    let newest = |files, founders| acme().newest_key("bank", (files, founders), published.clone());
+    assert_eq!(newest(Vec::new(), &founders), published);
+    // Liars deny that the founder was replaced, and its thief has published a key.
+    assert_eq!(newest(vec![file_by("successor", "bank", 2)], &founders), None);
+    let nobody = [].into();
+    assert_eq!(newest(Vec::new(), &nobody), None);
 }
 
 #[test]
 fn neither_a_replaced_key_nor_the_file_of_another_organization_is_a_partners_key() {
     let owner = view("acme", ALL, having_seen(&file("bank", 2))).unwrap();
-    assert_eq!(owner.newest_key("bank", vec![file("bank", 1), file("rival", 3)], None), None);
+    let files = vec![file("bank", 1), file("rival", 3)];
+    assert_eq!(owner.newest_key("bank", (files, &[].into()), None), None);
 }
 
 #[test]

@@ -3,28 +3,24 @@
 mod continuing;
 mod generations;
 mod inputs;
+mod key;
 mod list;
 mod partners;
 mod recipient;
+mod setup;
 
 use clap::{Args, Subcommand};
 use conclave_client_lib::Client;
-use conclave_client_lib::sealing::HandedOut;
-use conclave_config::client_key::Passphrase;
-use conclave_config::home::client_config::ClientConfig;
-use conclave_config::home::ownership::KeepOwner;
-use conclave_config::home::{encryption_keys, seals_file};
-use conclave_config::program::command_line::on_disk;
-use conclave_config::{ExitCode, shell_word};
+use conclave_config::ExitCode;
 use conclave_crypto::Digest;
 use serde_json::json;
-use std::path::{Path, PathBuf};
 
-use super::ask;
 use crate::cli::common::{Common, closing};
-use crate::cli::output::{Failure, Format, note, print, print_json, warn};
+use crate::cli::output::{Failure, Format, note, print, print_json};
 use generations::{Add, Create, Remove, Renew};
 pub(in crate::cli) use inputs::wrap_as_json;
+use key::Key;
+use setup::Setup;
 
 /// Arguments of `sealed`.
 #[derive(Debug, Args)]
@@ -37,6 +33,8 @@ pub(in crate::cli) struct Sealed {
 
 #[derive(Debug, Subcommand)]
 enum Action {
+    /// Publishes your organization's key, seals a prefix for each partner, and gives your client the key; repeat it for partners that come later
+    Setup(Setup),
     /// Prints your organization's recipient file, with which others seal a prefix for it; it holds no secret
     Recipient {
         /// Makes and publishes a new key first, and renews your seals with it, as you should after revoking a client
@@ -52,20 +50,7 @@ enum Action {
     /// Gives all your organization's seals their recipients' newest keys, and removes expelled recipients
     Renew(Renew),
     /// Gives a client of your organization the key with which it reads and writes sealed values
-    Key {
-        /// The client's home, or a directory whose files you copy there
-        #[arg(long, value_name = "DIR", value_parser = on_disk())]
-        out: PathBuf,
-        /// Encrypts the key with a passphrase from the terminal, or from the file that CONCLAVE_PASSPHRASE_FILE names
-        #[arg(long)]
-        passphrase: bool,
-        /// Takes the passphrase from the first line of this file; the key of a home that has a passphrase always gets that one
-        #[arg(long, value_name = "FILE", conflicts_with = "passphrase")]
-        passphrase_from: Option<PathBuf>,
-        /// Lets that home send plain values under this prefix, which it otherwise withholds once it has the key; may be repeated
-        #[arg(long, value_name = "PREFIX")]
-        public: Vec<String>,
-    },
+    Key(Key),
     /// Lists the sealed prefixes with their recipients and fingerprints
     List,
     /// Encrypts a value for the recipients of a prefix, and prints the envelope that a call of an application can carry
@@ -91,9 +76,8 @@ impl Sealed {
                 Action::Add(add) => add.run(client, common).await,
                 Action::Remove(remove) => remove.run(client, common).await,
                 Action::Renew(renew) => renew.run(client, common).await,
-                Action::Key { out, passphrase, passphrase_from, public } => {
-                    hand_out(client, &out, (passphrase, passphrase_from), &public, common).await
-                }
+                Action::Key(key) => key.run(client, common).await,
+                Action::Setup(setup) => setup.run(client, common).await,
                 Action::Wrap(wrap) => wrap.run(client).await,
                 Action::Open(open) => open.run(client).await,
                 Action::List => list::run(client, common).await,
@@ -104,63 +88,6 @@ impl Sealed {
         };
         closing(client, Box::pin(act)).await.map(|()| ExitCode::Ok)
     }
-}
-
-async fn hand_out(
-    client: &Client,
-    out: &Path,
-    (encrypts, passphrase_from): (bool, Option<PathBuf>),
-    public: &[String],
-    common: &Common,
-) -> Result<(), Failure> {
-    let settings = match ClientConfig::load(out) {
-        Err(error) if !public.is_empty() => {
-            return Err(Failure::invalid(format!(
-                "--public needs a client's home, and otherwise you list the prefixes in public_prefixes of its client.toml: {error}"
-            )));
-        }
-        loaded => loaded.ok(),
-    };
-    let file = out.join(format!("{}N", encryption_keys::FILE_PREFIX));
-    let given = passphrase_from.as_deref().map(Passphrase::read_new);
-    let passphrase =
-        given.or_else(|| encrypts.then(|| Passphrase::for_new_key(&file))).transpose()?;
-    let _owner = KeepOwner::of(out);
-    let HandedOut { files, disputed, .. } =
-        client.hand_out(out, passphrase.as_ref()).await.map_err(ask::explain)?;
-    if let Some(settings) = settings.as_ref().filter(|_| !public.is_empty()) {
-        settings.add_public_prefixes(public)?;
-    }
-    for prefix in disputed {
-        warn(&format!(
-            "that home remembers other recipients of {prefix:?} than this one, as after a restore or a takeover, and keeps them; if it \
-             cannot write there, have the sealing owner confirm the fingerprint, and run `conclave sealed accept`"
-        ));
-    }
-    if common.format(Format::Simple) == Format::Json {
-        return print_json(
-            &json!({"files": Vec::from_iter(files.iter().map(|it| it.to_string_lossy()))}),
-        );
-    }
-    let files = Vec::from_iter(files.iter().map(|it| shell_word(it))).join(" and ");
-    note(&format!(
-        "whoever has {files} reads all that is sealed for your organization; keep it as secret as a client's key. Beside it, \
-         {} has the recipients that this owner trusts",
-        seals_file::FILE_NAME
-    ));
-    match settings {
-        None => note(&format!(
-            "{} is not a client's home, so no client has the key until you copy these files into its home",
-            shell_word(out)
-        )),
-        Some(it) if public.is_empty() && it.public_prefixes.is_empty() => {
-            note(
-                "that home now withholds every value outside a seal; if it also writes public ones, run this again with --public PREFIX",
-            );
-        }
-        Some(_) => {}
-    }
-    Ok(())
 }
 
 async fn accept(
