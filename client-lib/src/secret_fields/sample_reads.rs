@@ -6,7 +6,7 @@ use conclave_protocol::applications::{Advice, Deployments, Inquiry};
 use conclave_protocol::frames::read_wire::Consistency;
 use conclave_protocol::governance::{Operation, Reply};
 use conclave_protocol::types::Sequence;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -46,6 +46,23 @@ impl Client {
     /// As [`Self::transact`].
     pub async fn declaration(&self, application: &str) -> Result<Declaration, ClientError> {
         Ok(self.known_declaration(application).await?.unwrap_or_default())
+    }
+
+    /// Reads the samples of each application's version in force. A suspended one has them only if the home remembers them.
+    ///
+    /// # Errors
+    /// As [`Self::transact`].
+    pub async fn samples_in_force(&self) -> Result<BTreeMap<String, SamplesFile>, ClientError> {
+        let listed = ApplicationList::read(self, self.consistency(), Instant::now()).await?;
+        let mut found = BTreeMap::new();
+        for name in listed.deployments.0.keys() {
+            if let ApplicationSamples::Running(it) | ApplicationSamples::Suspended(Some(it)) =
+                listed.find(name).await?
+            {
+                found.insert(name.clone(), it.file.clone());
+            }
+        }
+        Ok(found)
     }
 
     /// As [`Self::declaration`]; `None` if the application is suspended, and the home does not remember its samples.

@@ -4,8 +4,8 @@
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
-use http::StatusCode;
 use http::request::Parts;
+use http::{HeaderName, HeaderValue, StatusCode};
 use serde_json::json;
 use std::fmt::Display;
 
@@ -61,15 +61,15 @@ pub struct OwnResponse {
     pub file: Option<(u64, BoxStream<'static, Bytes>)>,
     /// The outcome for the log of writes.
     pub outcome: WriteOutcome,
-    /// The method that the path takes, if the request had another one.
-    pub allow: Option<&'static str>,
+    /// A further header, such as `Allow` or `ETag`.
+    pub header: Option<Box<(HeaderName, HeaderValue)>>,
 }
 
 impl OwnResponse {
     /// A response to a request that has changed nothing.
     #[must_use]
     pub fn new(status: StatusCode, json: String) -> Self {
-        Self { status, json, file: None, outcome: WriteOutcome::Refused, allow: None }
+        Self { status, json, file: None, outcome: WriteOutcome::Refused, header: None }
     }
 
     /// An error, with its cause as a word for programs and as a sentence for people.

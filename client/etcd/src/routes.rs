@@ -199,7 +199,7 @@ async fn serve_own(
 
 /// The response, and the gRPC code under which the metrics count its failure.
 fn own_response(
-    OwnResponse { status, json, file, allow, .. }: OwnResponse,
+    OwnResponse { status, json, file, header, .. }: OwnResponse,
 ) -> (Response<Body>, Option<Code>) {
     if let Some((length, parts)) = file {
         let mut response = stream_response("application/octet-stream", parts);
@@ -207,13 +207,14 @@ fn own_response(
         return (response, None);
     }
     // The text may have many megabytes, so it is not copied.
-    let mut response = crate::body::text_response(status, "application/json", json + "\n");
-    response.headers_mut().extend(allow.map(|method| (ALLOW, HeaderValue::from_static(method))));
+    let text = if status == StatusCode::NOT_MODIFIED { String::new() } else { json + "\n" };
+    let mut response = crate::body::text_response(status, "application/json", text);
+    response.headers_mut().extend(header.map(|it| *it));
     let failure = match status.as_u16() {
         ..400 => None,
         403 => Some(Code::PermissionDenied),
         404 => Some(Code::NotFound),
-        409 | 410 | 422 => Some(Code::FailedPrecondition),
+        409 | 410 | 412 | 422 => Some(Code::FailedPrecondition),
         429 => Some(Code::ResourceExhausted),
         500.. => Some(Code::Unavailable),
         _ => Some(Code::InvalidArgument),

@@ -35,27 +35,39 @@ impl Labels {
             && fits(&self.field, path)
     }
 
-    /// The text of the disclosure for a proof that shows `stored` as the value of this key.
+    /// As [`Self::disclosure`], and tells the user which envelope that opens.
     pub(crate) async fn disclose(
         &self,
         client: &Client,
         proof: AnyReceipt,
-        (key, stored): (&[u8], &[u8]),
+        shown: (&[u8], &[u8]),
     ) -> Result<String, ClientError> {
+        let (text, remark) = self.disclosure(client, proof, shown).await?;
+        remark.iter().for_each(|it| note(it));
+        Ok(text)
+    }
+
+    /// The text of the disclosure for a proof that shows `stored` as the value of this key, and a remark on the chosen envelope.
+    pub(crate) async fn disclosure(
+        &self,
+        client: &Client,
+        proof: AnyReceipt,
+        (key, stored): (&[u8], &[u8]),
+    ) -> Result<(String, Option<String>), ClientError> {
         if !is_marked(stored) {
             let input = client.disclose_input(proof, key, |path, it| self.fit(path, it)).await?;
             let place =
                 if input.key.is_empty() { "the call that wrote this key" } else { "this value" };
-            note(&format!(
+            let remark = format!(
                 "the disclosed envelope is by {:?} about {:?}, in {place}",
                 input.by, input.about
-            ));
-            return Ok(input.to_json());
+            );
+            return Ok((input.to_json(), Some(remark)));
         }
         if self.are_given() {
             let why = "this value is sealed as a whole, so a disclosure reveals all of it; leave out --by, --about and --field if you mean that";
             return Err(ClientError::Invalid(why.to_owned()));
         }
-        Ok(client.disclose(proof, key, stored).await?.to_json())
+        Ok((client.disclose(proof, key, stored).await?.to_json(), None))
     }
 }

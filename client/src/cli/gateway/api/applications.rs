@@ -15,9 +15,10 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
+use super::ledger::{Attached, ReceiptParameter};
 use super::parameters::Parameters;
 use super::problem::{Problem, ProblemKind};
-use super::{Api, json_in};
+use super::{Api, json_in, responding};
 use crate::cli::application::NO_RECORD;
 use crate::cli::deployments::deployment_json;
 use crate::cli::dry_run::{is_withheld, refusal_fields, to_json};
@@ -29,20 +30,11 @@ struct Invocation {
     application: String,
     key: Option<String>,
     receipt: ReceiptParameter,
+    /// Whether the envelopes of the reply get their plaintext.
+    opens: bool,
     is_dry_run: bool,
     /// Whether it only asks for the result of an earlier call with its key.
     is_lookup: bool,
-}
-
-/// The parameter `receipt`.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum ReceiptParameter {
-    #[default]
-    None,
-    /// One that needs no new checkpoint.
-    Quick,
-    /// One that also proves the application's version.
-    Whole,
 }
 
 /// The body of a response. The reply stays text, since parsing it would round numbers of more than 64 bits.
@@ -61,10 +53,10 @@ struct Body {
     repeated: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     withheld: bool,
+    #[serde(flatten)]
+    receipt: Attached,
     #[serde(skip_serializing_if = "Option::is_none")]
-    receipt: Option<Box<RawValue>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    receipt_error: Option<String>,
+    open_error: Option<String>,
 }
 
 impl Api {
@@ -117,6 +109,7 @@ impl Api {
             application: name.to_owned(),
             key,
             receipt,
+            opens: query.flag("open")?,
             is_dry_run,
             is_lookup: false,
         };
@@ -145,35 +138,15 @@ impl Api {
             application: name.to_owned(),
             key: Some(query.text("idempotency_key")?.trim_ascii().to_owned()),
             receipt: self.wanted(query)?,
+            opens: query.flag("open")?,
             is_dry_run: false,
             is_lookup: true,
         };
-        let respond = async move {
-            self.invoke(&invocation, Bytes::new()).await.unwrap_or_else(Problem::into)
-        };
-        Ok(Route {
-            method: "lookup",
-            body_bytes_max: 0,
-            writes: None,
-            handler: Box::new(|_| Box::pin(respond)),
-        })
-    }
-
-    fn wanted(&self, query: &mut Parameters<'_>) -> Result<ReceiptParameter, Problem> {
-        let receipt = query.parsed("receipt", "quick, true or false", |text| match text {
-            "quick" => Some(ReceiptParameter::Quick),
-            "true" => Some(ReceiptParameter::Whole),
-            _ => (text == "false").then_some(ReceiptParameter::None),
-        });
-        let receipt = receipt?.unwrap_or_default();
-        if receipt != ReceiptParameter::None {
-            self.require_proofs("receipts")?;
-        }
-        Ok(receipt)
+        Ok(responding("lookup", move |body| async move { self.invoke(&invocation, body).await }))
     }
 
     async fn invoke(&self, invocation: &Invocation, body: Bytes) -> Result<OwnResponse, Problem> {
-        let Invocation { client, kind, application, key, receipt, is_dry_run, is_lookup } =
+        let Invocation { client, kind, application, key, receipt, opens, is_dry_run, is_lookup } =
             invocation;
         let json = &if *is_lookup { String::new() } else { json_in(&body)? };
         let wants_receipt = *receipt != ReceiptParameter::None;
@@ -181,7 +154,11 @@ impl Api {
             if let (RequestKind::Call, Some(key)) = (kind, key) {
                 check_idempotency_key(key)?;
             }
-            return Self::dry_run(client, *kind, application, json).await;
+            let mut response = Self::dry_run(client, *kind, application, json).await?;
+            if *opens {
+                response.json = Box::pin(client.open_json(&response.json)).await?;
+            }
+            return Ok(response);
         }
         let result = match (kind, key) {
             (RequestKind::Call, Some(key)) if *is_lookup => {
@@ -244,16 +221,12 @@ impl Api {
             Err(ApplicationError::Client(error)) => return Err(error.into()),
             Err(error) => return Err(ProblemKind::Unsupported.because(error)),
         };
-        // The call is final, so a missing receipt must not look like its failure.
-        if let Some(position) = position.filter(|_| wants_receipt) {
-            let fetched = if *receipt == ReceiptParameter::Quick {
-                Box::pin(self.quick_receipt(position)).await
-            } else {
-                Box::pin(self.receipt(position)).await
-            };
-            match fetched {
-                Ok(receipt) => body.receipt = RawValue::from_string(receipt).ok(),
-                Err(problem) => body.receipt_error = Some(problem.message),
+        body.receipt = self.attach(*receipt, position).await;
+        if let Some(reply) = body.reply.as_mut().filter(|_| *opens) {
+            // The call is final, so this must not look like its failure either.
+            match Box::pin(client.open_json(reply.get())).await {
+                Ok(opened) => *reply = RawValue::from_string(opened).expect("it was JSON before"),
+                Err(error) => body.open_error = Some(error.to_string()),
             }
         }
         let outcome = match position {

@@ -3,11 +3,11 @@
 //! By the HTML standard (§9.2), an `EventSource` reconnects when a stream ends, but gives up at any status other than 200. It resumes
 //! from the last id that it has seen, and otherwise repeats its first request.
 
-use axum::http::header::ACCEPT;
+use axum::http::header::{ACCEPT, ORIGIN};
 use axum::http::request::Parts;
 use bytes::Bytes;
-use conclave_client_lib::events::{Event, EventId, Gap};
-use conclave_client_lib::{CallFailure, EventError, Events};
+use conclave_client_lib::events::{EventId, Gap};
+use conclave_client_lib::{CallFailure, Client, EventError, Events};
 use conclave_etcd::{EventStream, OwnResponse};
 use futures_util::stream::{self, StreamExt as _};
 use std::sync::Arc;
@@ -29,7 +29,14 @@ impl Api {
         let after = query.parsed("after", "the id of an event, or 0", |text| text.parse().ok())?;
         let last = query.number("last", 0..=u32::MAX)?;
         let follows = follows(&mut query)?;
+        let opener = query.flag("open")?.then(|| self.watching.clone());
         query.finish()?;
+        // `--allow-origin` gives a page what every organization can read, and no more.
+        if opener.is_some() && head.headers.contains_key(ORIGIN) {
+            return Err(
+                ProblemKind::Forbidden.because("a web page cannot have secret fields opened")
+            );
+        }
         // A client that reconnects by itself sends its first address again, with this header.
         let resumed = head.headers.get("last-event-id").filter(|it| !it.is_empty());
         let resumed = resumed.map(|it| String::from_utf8_lossy(it.as_bytes()).parse::<EventId>());
@@ -43,7 +50,8 @@ impl Api {
                 ProblemKind::Busy
                     .because(format!("the gateway serves {STREAMS_MAX} streams of events already"))
             })?;
-            Ok::<_, Problem>(parts(open(&self.watching, name, after, last).await?, follows, permit))
+            let events = open(&self.watching, name, after, last).await?;
+            Ok::<_, Problem>(Source { events, follows, opener, _permit: permit }.parts())
         };
         let parts = match opened.await {
             Err(problem)
@@ -77,29 +85,46 @@ fn asks_for_events(head: &Parts) -> bool {
         .any(|it| it.to_str().is_ok_and(|it| it.contains("text/event-stream")))
 }
 
-fn parts(events: Events, follows: bool, permit: OwnedSemaphorePermit) -> EventStream {
-    Box::pin(stream::unfold(Some((events, permit)), move |open| async move {
-        let (mut events, permit) = open?;
-        Some(match next_part(&mut events, follows).await.transpose()? {
-            Ok(part) => (part, Some((events, permit))),
-            Err(error) => (error_part(error.into()), None),
-        })
-    }))
+/// The events of one stream.
+struct Source {
+    events: Events,
+    follows: bool,
+    /// The client that opens their secret fields, if the request wants that.
+    opener: Option<Client>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Source {
+    fn parts(self) -> EventStream {
+        Box::pin(stream::unfold(Some(self), |source| async {
+            let mut source = source?;
+            Some(match source.next_part().await.transpose()? {
+                Ok(part) => (part, Some(source)),
+                Err(problem) => (error_part(problem), None),
+            })
+        }))
+    }
+
+    async fn next_part(&mut self) -> Result<Option<Bytes>, Problem> {
+        let event = if self.follows {
+            let Ok(event) = timeout(KEEP_ALIVE, self.events.next()).await else {
+                return Ok(Some(":\n\n".into()));
+            };
+            event?
+        } else {
+            let Some(event) = self.events.next_stored().await? else { return Ok(None) };
+            event
+        };
+        let json = match &self.opener {
+            Some(client) => client.open_json(&event.to_json()).await?,
+            None => event.to_json(),
+        };
+        Ok(Some(format!("id: {}\ndata: {json}\n\n", event.id).into()))
+    }
 }
 
 fn error_part(problem: Problem) -> Bytes {
     format!("event: error\ndata: {}\n\n", OwnResponse::from(problem).json).into()
-}
-
-async fn next_part(events: &mut Events, follows: bool) -> Result<Option<Bytes>, EventError> {
-    let part = |event: Event| format!("id: {}\ndata: {}\n\n", event.id, event.to_json()).into();
-    if !follows {
-        return Ok(events.next_stored().await?.map(part));
-    }
-    Ok(Some(match timeout(KEEP_ALIVE, events.next()).await {
-        Ok(event) => part(event?),
-        Err(_) => ":\n\n".into(),
-    }))
 }
 
 impl From<EventError> for Problem {

@@ -10,7 +10,6 @@ use super::Api;
 use super::parameters::Parameters;
 use super::past::problem;
 use super::problem::{Problem, ProblemKind};
-use crate::cli::common::disclosing::Labels;
 use crate::cli::common::file_parts::file_parts;
 use crate::cli::past::{Extract, ExtractRequest, Span, When, Zone};
 
@@ -29,20 +28,13 @@ impl Api {
                 return Err(ProblemKind::Malformed.because("give either at, for the rows of a date, or since and until, for the changes of a period"));
             }
         };
-        let [by, about, field] = ["by", "about", "field"]
-            .map(|name| query.has(name).then(|| query.text(name)).transpose());
-        let (labels, discloses) =
-            (Labels { by: by?, about: about?, field: field? }, query.flag("disclose")?);
-        if labels.are_given() && !discloses {
-            return Err(ProblemKind::Malformed.because("by, about and field need disclose=true"));
-        }
         Ok(ExtractRequest {
             key,
             is_prefix,
             span,
             zone: query.literal("zone", Zone::parse)?.unwrap_or_default(),
             demand: self.demand(query)?,
-            disclosure: discloses.then_some(labels),
+            disclosure: query.disclosure()?,
         })
     }
 

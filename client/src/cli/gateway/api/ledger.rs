@@ -1,17 +1,23 @@
 //! The routes of histories, blocks, receipts and proofs. Their JSON is that of the commands.
 
 use bytes::Bytes;
+use conclave_client_lib::ClientError;
 use conclave_client_lib::browse::{Browser, HistoryCursor, HistoryOptions};
 use conclave_config::text::decode;
+use conclave_protocol::key_changes::{KeyChange, changes};
 use conclave_protocol::receipt::extract::FORMAT_PREFIX;
 use conclave_protocol::receipt::{AnyReceipt, Demand};
 use conclave_protocol::types::{RequestPosition, Sequence};
 use conclave_verdict::Verified;
+use serde::Serialize;
 use serde::de::IgnoredAny;
+use serde_json::value::RawValue;
 use std::sync::Arc;
 
 use super::Api;
+use super::parameters::Parameters;
 use super::problem::{Problem, ProblemKind};
+use crate::cli::common::disclosing::Labels;
 use crate::cli::common::require_proofs;
 use crate::cli::proofs::history::history_json;
 use crate::cli::proofs::{block, facts};
@@ -22,6 +28,26 @@ const HISTORY_BYTES_MAX: usize = 16 << 20;
 /// The requests of a block end early at so many bytes of operations and results. Their JSON is about five times as long, and
 /// twelve times for control characters.
 const BLOCK_BYTES_MAX: usize = 2 << 20;
+
+/// The parameter `receipt`.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum ReceiptParameter {
+    #[default]
+    None,
+    /// One that needs no new checkpoint.
+    Quick,
+    /// One that also proves the application's version.
+    Whole,
+}
+
+/// The fields that this parameter adds to a response.
+#[derive(Default, Serialize)]
+pub(super) struct Attached {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    receipt: Option<Box<RawValue>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    receipt_error: Option<String>,
+}
 
 impl Api {
     pub(super) async fn history(
@@ -68,14 +94,65 @@ impl Api {
         shown.await.map_err(|error| ProblemKind::Unavailable.because(error))
     }
 
-    /// The receipt of a call that was just answered, without the wait for a checkpoint.
-    pub(super) async fn quick_receipt(&self, position: RequestPosition) -> Result<String, Problem> {
+    /// The receipt that a write has asked for. The write is final, so a missing receipt must not look like its failure.
+    pub(super) async fn attach(
+        &self,
+        wanted: ReceiptParameter,
+        position: Option<RequestPosition>,
+    ) -> Attached {
+        let fetched = match (wanted, position) {
+            (ReceiptParameter::None, _) | (_, None) => return Attached::default(),
+            (ReceiptParameter::Quick, Some(at)) => Box::pin(self.quick_receipt(at)).await,
+            (ReceiptParameter::Whole, Some(at)) => Box::pin(self.receipt(at)).await,
+        };
+        match fetched {
+            Ok(text) => Attached { receipt: RawValue::from_string(text).ok(), receipt_error: None },
+            Err(problem) => Attached { receipt: None, receipt_error: Some(problem.message) },
+        }
+    }
+
+    pub(super) fn wanted(&self, query: &mut Parameters<'_>) -> Result<ReceiptParameter, Problem> {
+        let receipt = query.parsed("receipt", "quick, true or false", |text| match text {
+            "quick" => Some(ReceiptParameter::Quick),
+            "true" => Some(ReceiptParameter::Whole),
+            _ => (text == "false").then_some(ReceiptParameter::None),
+        });
+        let receipt = receipt?.unwrap_or_default();
+        if receipt != ReceiptParameter::None {
+            self.require_proofs("receipts")?;
+        }
+        Ok(receipt)
+    }
+
+    /// The receipt of a request that was just answered, without the wait for a checkpoint.
+    async fn quick_receipt(&self, position: RequestPosition) -> Result<String, Problem> {
         let _turn = self.proving.acquire().await;
         let receipt = Browser::open(&self.client).await?.quick_receipt(position).await?;
         Ok(receipt.to_portable_json())
     }
 
     pub(super) async fn receipt(&self, position: RequestPosition) -> Result<String, Problem> {
+        Ok(self.fetch_receipt(position).await?.to_portable_json())
+    }
+
+    /// A receipt that discloses what its request has written under this key. With an empty key, it discloses a field of the input.
+    pub(super) async fn disclosed_receipt(
+        &self,
+        position: RequestPosition,
+        key: Vec<u8>,
+        labels: Labels,
+    ) -> Result<String, Problem> {
+        let receipt = self.fetch_receipt(position).await?;
+        let written = receipt.request().map(|it| changes(&it.request, &it.result));
+        let stored = match written.into_iter().flatten().find(|(it, _)| *it == key) {
+            Some((_, KeyChange::Put { value, .. })) => value,
+            _ if key.is_empty() => Vec::new(),
+            _ => return Err(ProblemKind::NotFound.because("this request has not put that key")),
+        };
+        Ok(labels.disclosure(&self.client, receipt, (&key, &stored)).await?.0)
+    }
+
+    async fn fetch_receipt(&self, position: RequestPosition) -> Result<AnyReceipt, Problem> {
         self.require_proofs("receipts")?;
         let _turn = self.proving.acquire().await;
         let mut browser = Browser::open(&self.client).await?;
@@ -85,13 +162,23 @@ impl Api {
             return Err(ProblemKind::NotFound
                 .because(format!("block {height} has no request {index}; it has {count} in all")));
         }
-        Ok(browser.fetch_receipt(position).await?.receipt.to_portable_json())
+        Ok(browser.fetch_receipt(position).await?.receipt)
     }
 
-    pub(super) async fn proof(&self, key: Vec<u8>) -> Result<String, Problem> {
+    pub(super) async fn proof(
+        &self,
+        key: Vec<u8>,
+        disclosure: Option<Labels>,
+    ) -> Result<String, Problem> {
         self.require_proofs("proofs")?;
         let _turn = self.proving.acquire().await;
-        Ok(AnyReceipt::Value(Browser::open(&self.client).await?.value_proof(&key).await?).to_json())
+        let proof = Browser::open(&self.client).await?.value_proof(&key).await?;
+        let Some(labels) = disclosure else { return Ok(AnyReceipt::Value(proof).to_json()) };
+        let entry = proof.verify(self.client.genesis()).map_err(ClientError::unreadable)?.entry;
+        let entry = entry.ok_or_else(|| {
+            ProblemKind::NotFound.because("an absent key has no value to disclose")
+        })?;
+        Ok(labels.disclosure(&self.client, AnyReceipt::Value(proof), (&key, &entry.value)).await?.0)
     }
 
     pub(super) async fn verify(&self, file: Bytes, demand: Demand) -> Result<String, Problem> {

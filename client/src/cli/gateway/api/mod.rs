@@ -1,6 +1,8 @@
 //! Conclave's own routes, as `openapi.json` describes them.
 
 mod applications;
+mod document;
+mod entry;
 mod events;
 mod extract;
 mod ledger;
@@ -9,10 +11,12 @@ mod parameters;
 mod past;
 mod present;
 mod problem;
+mod schemas;
 mod sealed;
 
-use axum::http::StatusCode;
+use axum::http::header::ALLOW;
 use axum::http::request::Parts;
+use axum::http::{HeaderValue, StatusCode};
 use bytes::Bytes;
 use conclave_client_lib::Client;
 use conclave_client_lib::browse::HistoryCursor;
@@ -29,8 +33,6 @@ use tokio::sync::Semaphore;
 use super::backend::Backend;
 use parameters::{Parameters, number};
 use problem::{Problem, ProblemKind};
-
-const OPENAPI: &str = include_str!("openapi.json");
 
 /// The most histories and blocks that are fetched at once, and files that are verified. Each may take much memory.
 const LARGE_MAX: usize = 4;
@@ -72,20 +74,20 @@ impl OwnRoutes for Api {
     fn route(&self, head: &Parts) -> Result<Route<'_>, OwnResponse> {
         let segments = segments(head);
         let found = self.find(&segments, head);
-        let method = if matches!(
-            segments[..],
-            ["applications", _, "call" | "query"] | ["verify" | "endorse" | "wrap" | "open"]
-        ) {
-            "POST"
-        } else {
-            "GET"
+        let methods = match segments[..] {
+            ["applications", _, "call" | "query"] | ["verify" | "endorse" | "wrap" | "open"] => {
+                "POST"
+            }
+            ["entry"] => "GET, PUT, DELETE",
+            _ => "GET",
         };
-        if head.method != method
+        if methods.split(", ").all(|it| head.method != it)
             && !found.as_ref().is_err_and(|it| it.cause == ProblemKind::NotFound)
         {
             let problem =
-                ProblemKind::WrongMethod.because(format!("this route takes only {method}"));
-            return Err(OwnResponse { allow: Some(method), ..problem.into() });
+                ProblemKind::WrongMethod.because(format!("this route takes only {methods}"));
+            let header = Some(Box::new((ALLOW, HeaderValue::from_static(methods))));
+            return Err(OwnResponse { header, ..problem.into() });
         }
         Ok(found?)
     }
@@ -124,7 +126,8 @@ impl Api {
     fn find(&self, segments: &[&str], head: &Parts) -> Result<Route<'_>, Problem> {
         let mut query = Parameters::of(head.uri.query().unwrap_or_default());
         let route = match *segments {
-            ["openapi.json"] => reading("openapi", async |_| Ok(OPENAPI.to_owned())),
+            ["openapi.json"] => reading("openapi", |_| self.document()),
+            ["entry"] => self.entry(&mut query, head)?,
             ["applications"] => reading("applications", |_| self.applications()),
             ["applications", name, "call"] => {
                 self.invocation(RequestKind::Call, name, &mut query, head)?
@@ -175,13 +178,7 @@ impl Api {
             }
             ["extract"] => {
                 let request = self.extract_request(&mut query)?;
-                let respond = async { self.extract(request).await.unwrap_or_else(Problem::into) };
-                Route {
-                    method: "extract",
-                    body_bytes_max: 0,
-                    writes: None,
-                    handler: Box::new(|_| Box::pin(respond)),
-                }
+                responding("extract", |_| self.extract(request))
             }
             ["history"] if query.has("prefix") => {
                 return Err(ProblemKind::Malformed
@@ -205,11 +202,18 @@ impl Api {
                 let index = number("index", index, 0..=u32::MAX)?;
                 // Every receipt has at most this version, and JavaScript can parse it.
                 query.number("version", 4..=4)?;
-                reading("receipt", move |_| self.receipt(RequestPosition { height, index }))
+                let position = RequestPosition { height, index };
+                match query.disclosure()? {
+                    None => reading("receipt", move |_| self.receipt(position)),
+                    Some(labels) => {
+                        let key = query.bytes("key").unwrap_or_default();
+                        reading("receipt", move |_| self.disclosed_receipt(position, key, labels))
+                    }
+                }
             }
             ["proof"] => {
-                let key = query.key()?;
-                reading("proof", |_| self.proof(key))
+                let (key, disclosure) = (query.key()?, query.disclosure()?);
+                reading("proof", |_| self.proof(key, disclosure))
             }
             ["verify"] => {
                 let demand = self.demand(&mut query)?;
@@ -255,11 +259,18 @@ fn reading<'a, F>(method: &'static str, handler: impl FnOnce(Bytes) -> F + Send 
 where
     F: Future<Output = Result<String, Problem>> + Send + 'a,
 {
-    let respond = |body| async {
-        handler(body)
-            .await
-            .map_or_else(Problem::into, |json| OwnResponse::new(StatusCode::OK, json))
-    };
+    responding(method, |body| async { Ok(OwnResponse::new(StatusCode::OK, handler(body).await?)) })
+}
+
+/// As [`reading`], for a handler that makes the whole response.
+fn responding<'a, F>(
+    method: &'static str,
+    handler: impl FnOnce(Bytes) -> F + Send + 'a,
+) -> Route<'a>
+where
+    F: Future<Output = Result<OwnResponse, Problem>> + Send + 'a,
+{
+    let respond = |body| async { handler(body).await.unwrap_or_else(Problem::into) };
     Route {
         method,
         body_bytes_max: 0,

@@ -7,6 +7,7 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 
 use super::problem::{Problem, ProblemKind};
+use crate::cli::common::disclosing::Labels;
 
 /// The parameters of a query that no route has taken yet.
 pub(super) struct Parameters<'a>(Vec<(&'a str, &'a str)>);
@@ -60,6 +61,21 @@ impl<'a> Parameters<'a> {
         };
         let missing = || ProblemKind::Malformed.because(format!("the parameter {name} is missing"));
         self.parsed(name, "UTF-8", decode)?.ok_or_else(missing)
+    }
+
+    pub(super) fn optional_text(&mut self, name: &str) -> Result<Option<String>, Problem> {
+        self.has(name).then(|| self.text(name)).transpose()
+    }
+
+    /// The labels of what to disclose; `None` without `disclose=true`.
+    pub(super) fn disclosure(&mut self) -> Result<Option<Labels>, Problem> {
+        let [by, about, field] = ["by", "about", "field"].map(|name| self.optional_text(name));
+        let (labels, discloses) =
+            (Labels { by: by?, about: about?, field: field? }, self.flag("disclose")?);
+        if labels.are_given() && !discloses {
+            return Err(ProblemKind::Malformed.because("by, about and field need disclose=true"));
+        }
+        Ok(discloses.then_some(labels))
     }
 
     /// A parameter that may be repeated.

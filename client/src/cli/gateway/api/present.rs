@@ -1,8 +1,8 @@
 //! The route of the keys as they are now. It reads the store, so it adds no block and needs none.
 
+use conclave_client_lib::CallFailure;
 use conclave_client_lib::browse::Mark;
 use conclave_client_lib::sealing::Protection;
-use conclave_client_lib::{CallFailure, ClientError};
 use conclave_protocol::frames::page_wire::PageQuery;
 use conclave_protocol::kv::call::{CallError, KeyRange, Range, Revision};
 use conclave_protocol::types::Sequence;
@@ -73,15 +73,13 @@ impl Api {
 
 fn problem(failure: CallFailure) -> Problem {
     match failure {
-        CallFailure::Client(error) => error.into(),
-        CallFailure::Refused(CallError::Refused(refusal)) => ClientError::Refused(refusal).into(),
         CallFailure::Refused(CallError::Compacted { .. }) => ProblemKind::OutOfReach
             .because("the state of the first page was compacted; begin again without `after`"),
         CallFailure::Refused(CallError::FutureRevision { .. }) => {
             ProblemKind::Malformed.because(WRONG_AFTER)
         }
-        CallFailure::Refused(_) | CallFailure::NotSwitched => {
-            ProblemKind::Unsupported.because(failure)
+        CallFailure::Client(_) | CallFailure::Refused(_) | CallFailure::NotSwitched => {
+            failure.into()
         }
     }
 }

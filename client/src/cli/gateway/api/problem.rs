@@ -1,9 +1,10 @@
 //! The errors of Conclave's own routes.
 
 use axum::http::StatusCode;
-use conclave_client_lib::ClientError;
 use conclave_client_lib::browse::BrowseError;
+use conclave_client_lib::{CallFailure, ClientError};
 use conclave_etcd::{OwnResponse, WriteOutcome};
+use conclave_protocol::kv::call::CallError;
 use conclave_protocol::outcome::Refusal;
 
 /// The kinds of errors. `openapi.json` explains each.
@@ -12,6 +13,7 @@ pub(super) enum ProblemKind {
     Malformed,
     Forbidden,
     NotFound,
+    UnknownKey,
     UnknownApplication,
     WrongMethod,
     Unsupported,
@@ -20,6 +22,7 @@ pub(super) enum ProblemKind {
     OutOfReach,
     EventForgotten,
     UnknownEvent,
+    Changed,
     TooLarge,
     Refused,
     NotProven,
@@ -46,6 +49,7 @@ impl ProblemKind {
             Self::Malformed => (StatusCode::BAD_REQUEST, "malformed"),
             Self::Forbidden => (StatusCode::FORBIDDEN, "forbidden"),
             Self::NotFound => (StatusCode::NOT_FOUND, "not_found"),
+            Self::UnknownKey => (StatusCode::NOT_FOUND, "unknown_key"),
             Self::UnknownApplication => (StatusCode::NOT_FOUND, "unknown_application"),
             Self::WrongMethod => (StatusCode::METHOD_NOT_ALLOWED, "wrong_method"),
             Self::Unsupported => (StatusCode::CONFLICT, "unsupported"),
@@ -54,6 +58,7 @@ impl ProblemKind {
             Self::OutOfReach => (StatusCode::CONFLICT, "out_of_reach"),
             Self::EventForgotten => (StatusCode::GONE, "event_forgotten"),
             Self::UnknownEvent => (StatusCode::GONE, "unknown_event"),
+            Self::Changed => (StatusCode::PRECONDITION_FAILED, "changed"),
             Self::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "too_large"),
             Self::Refused => (StatusCode::UNPROCESSABLE_ENTITY, "refused"),
             Self::NotProven => (StatusCode::UNPROCESSABLE_ENTITY, "not_proven"),
@@ -100,6 +105,20 @@ impl From<ClientError> for Problem {
             _ => ProblemKind::Unavailable,
         };
         cause.because(error)
+    }
+}
+
+impl From<CallFailure> for Problem {
+    fn from(failure: CallFailure) -> Self {
+        match failure {
+            CallFailure::Client(error) => error.into(),
+            CallFailure::Refused(CallError::Refused(refusal)) => {
+                ClientError::Refused(refusal).into()
+            }
+            CallFailure::Refused(_) | CallFailure::NotSwitched => {
+                ProblemKind::Unsupported.because(failure)
+            }
+        }
     }
 }
 

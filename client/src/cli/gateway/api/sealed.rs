@@ -22,8 +22,7 @@ impl Api {
     /// The client for a call or a query, with the parameters for its secret fields.
     pub(super) fn with_secrets_of(&self, query: &mut Parameters<'_>) -> Result<Client, Problem> {
         let (wrap, readers) = (query.texts("wrap")?, query.texts("sealed_for")?);
-        let mut optional = |name| query.has(name).then(|| query.text(name)).transpose();
-        let (about, under) = (optional("about")?, optional("under")?);
+        let (about, under) = (query.optional_text("about")?, query.optional_text("under")?);
         let public_input = query.flag("public_input")?;
         let mistake = if wrap.is_empty() && (about.is_some() || under.is_some()) {
             Some("about and under need the parameter wrap")
