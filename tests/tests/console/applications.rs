@@ -368,3 +368,36 @@ fn the_form_names_its_signer_and_wraps_a_secret_for_the_chosen_readers() {
     assert!(rival.contains("initech/acme/") && !rival.contains("918273645"), "{rival}");
     assert_eq!(browser.complaints(), [""; 0]);
 }
+
+#[test]
+fn the_form_makes_the_opening_of_the_chosen_bid_and_says_that_it_publishes_the_value() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let cluster = crate::invoices::start(Setup::default());
+    let script = format!(
+        r#"client 0 call invoices '{}'; client 1 call invoices '{{"accept":["acme/7","acme/8"]}}'
+        for i in 0 2; do owner $i sealed setup --out net/client$i; done
+        for i in 7 8; do
+            client 2 call invoices '{{"bid":{{"id":"acme/'$i'","rate":15'$i'}}}}' --wrap rate --about acme/$i --sealed-for acme
+        done"#,
+        crate::invoices::drafts(7..9, 1 << 50)
+    );
+    crate::sealed::sh(&cluster, &script).succeeds();
+    let page = Page::of(&["view", "--listen", "127.0.0.1:0"], Some(&cluster.client_home(0)));
+    browser.open(&format!("{}#applications/invoices", page.url()));
+    browser.until_text(".samples", "award");
+    browser.click(".samples button:nth-of-type(4)");
+    browser.until_text(".openings", "This publishes a value.");
+    browser.until_text(".openings", "Type the id first.");
+    let edit = |change: &str| {
+        browser.run(&format!(
+            "(it => {{ it.value = it.value{change}; it.dispatchEvent(new Event('input')) }})(document.querySelector('.invoke textarea'))"
+        ));
+    };
+    edit(".replace('text', 'acme/7').replace('text', 'initech')");
+    browser.until_text(".openings select", "157, by initech about acme/7");
+    assert_eq!(browser.value("document.querySelector('.openings select').length"), 2);
+    browser.run("Object.assign(document.querySelector('.openings select'), { value: '0' }).dispatchEvent(new Event('change'))");
+    browser.inspect("applications-opening");
+    browser.click("#send");
+    browser.until_text(".emitted", r#""rate":157"#);
+}

@@ -14,8 +14,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-use super::call_form;
 use super::site::{Reply, Site};
+use super::{call_form, openings};
 use crate::cli::common::sealed_values::with_inputs_opened;
 use crate::cli::deployments::deployment_json;
 
@@ -25,6 +25,7 @@ pub(super) fn routes() -> Router<Site> {
     Router::new()
         .route("/applications", post(applications))
         .route("/applications/forms", post(call_form::forms))
+        .route("/applications/openings", post(openings::find))
         .route("/applications/query", post(call_form::query))
         .route("/applications/prepare", post(call_form::prepare))
         .route("/applications/send", post(call_form::send))

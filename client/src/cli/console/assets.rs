@@ -15,6 +15,7 @@ const FILES: &[(&str, &str)] = embed![
     "applications-calls.js",
     "applications-events.js",
     "applications-form.js",
+    "applications-openings.js",
     "applications-outcomes.js",
     "applications-rows.js",
     "applications-secrets.js",

@@ -38,6 +38,7 @@ mod ledger_changes;
 mod ledger_receipts;
 mod liars;
 mod members;
+mod openings;
 mod picture;
 mod replay;
 mod server;

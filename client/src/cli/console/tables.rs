@@ -97,10 +97,14 @@ async fn tables(
     State(site): State<Site>,
     Json(TableQuery { prefix, .. }): Json<TableQuery>,
 ) -> Reply {
-    let (client, mut found) = (reader(&site), Vec::new());
+    Ok(Json(json!({ "tables": tables_under(&reader(&site), &prefix).await? })))
+}
+
+pub(super) async fn tables_under(client: &Client, prefix: &str) -> Result<Vec<String>, Problem> {
+    let mut found = Vec::new();
     let mut keys = KeyRange::prefix(prefix.as_bytes());
     for _ in 0..SEARCHES_MAX {
-        let Some(first) = page(&client, keys.clone(), None, 1).await?.page.entries.pop() else {
+        let Some(first) = page(client, keys.clone(), None, 1).await?.page.entries.pop() else {
             break;
         };
         let key = first.entry.key;
@@ -116,7 +120,7 @@ async fn tables(
         keys.from =
             if key < rows { rows } else { prefix_end(folder).expect("it ends with a slash") };
     }
-    Ok(Json(json!({ "tables": found })))
+    Ok(found)
 }
 
 /// Replies with a page of rows. The first page of the present also names its block and its revision.
@@ -250,11 +254,11 @@ fn download(file: File, kind: &str, remarks: &str) -> Result<impl IntoResponse +
 }
 
 /// A client whose reads add no block.
-fn reader(site: &Site) -> Client {
+pub(super) fn reader(site: &Site) -> Client {
     Client::clone(&site.client).with_consistency(site.client.consistency_of_inquiries())
 }
 
-async fn page(
+pub(super) async fn page(
     client: &Client,
     keys: KeyRange,
     revision: Option<Revision>,

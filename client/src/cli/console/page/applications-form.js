@@ -2,6 +2,7 @@
 
 import { call } from "./api.js";
 import { callsOf } from "./applications-calls.js";
+import { openingsPart } from "./applications-openings.js";
 import { described, failed, subject, unknown, waiting } from "./applications-outcomes.js";
 import { secretsPart } from "./applications-secrets.js";
 import { fill, foreign, h, redraw } from "./dom.js";
@@ -14,13 +15,14 @@ const NO_FORMS = { calls: { samples: [], secrets: [] }, queries: { samples: [], 
 /** The card. `show` takes an entry of the list of applications, whether the cluster's replicas sign, and the client's key. */
 export function formCard() {
   let [name, version, state, isCall, proves] = [undefined, undefined, undefined, true, false];
-  let [forms, calls] = [NO_FORMS, null];
+  let [forms, calls, prefix] = [NO_FORMS, null, ""];
   const secrets = secretsPart();
   /** The text of the kind that is not chosen. */
   let draft = "";
   const input = h("textarea", { "aria-label": "Input as JSON", placeholder: "The input, as JSON", spellcheck: "false", autocapitalize: "off", required: true,
-    oninput: () => secrets.follow(input.value),
+    oninput: () => follow(),
     onkeydown: event => event.key === "Enter" && !event.repeat && (event.ctrlKey || event.metaKey) && form.requestSubmit() });
+  const openings = openingsPart(input);
   const kinds = ["Call", "Query"].map((kind, i) => h("button", { type: "button", "data-kind": kind, onclick: () => choose(i === 0) }, kind));
   const [samples, note] = [h(".row.samples"), h("span.soft.small")];
   // A call can be over before the second half of a double click.
@@ -28,7 +30,7 @@ export function formCard() {
   const result = h(".outcome", { role: "status", tabindex: -1 });
   /** Each call has a section by its key, and all other news goes into `latest`. */
   const [sections, latest] = [new Map(), h("section")];
-  const form = h("form", { onsubmit }, h(".switch", kinds), samples, input, secrets.element, h(".row", note, send), result);
+  const form = h("form", { onsubmit }, h(".switch", kinds), samples, input, secrets.element, openings.element, h(".row", note, send), result);
   const absent = h("p.empty", "No version is in force, so there is nothing to call.");
   const { element, head } = card("invoke", form, absent);
   const newestForms = newestOnly();
@@ -44,10 +46,15 @@ export function formCard() {
       [input.value, draft] = ["", ""];
       say("", h("p.empty.hint", proves ? "The reply or the refusal appears here, with its receipt." : "The reply or the refusal appears here."));
     }
-    [name, version, state] = [chosen.application, chosen.version, chosen.state];
+    [name, version, state, prefix] = [chosen.application, chosen.version, chosen.state, chosen.prefix];
     offer(NO_FORMS);
     // The form works without samples.
     newestForms(call("applications/forms", { name }), offer, () => null);
+  }
+
+  function follow() {
+    secrets.follow(input.value);
+    openings.follow(prefix);
   }
 
   function offer(found) {
@@ -60,7 +67,7 @@ export function formCard() {
     const { samples: texts, secrets: paths } = isCall ? forms.calls : forms.queries;
     input.value ||= texts[0] ?? "";
     secrets.offer(paths, forms.seals);
-    secrets.follow(input.value);
+    follow();
     kinds.forEach((button, i) => { button.ariaPressed = String(isCall === (i === 0)); });
     fill(samples, texts.length > 1 && [h("span.soft.small", "Start from"), texts.map(sample)]);
     const signer = forms.signer ? h("strong.caller", foreign(forms.signer)) : "This client";
@@ -72,7 +79,7 @@ export function formCard() {
   function sample(text) {
     const onclick = () => {
       input.value = text;
-      secrets.follow(text);
+      follow();
       input.focus();
     };
     return h("button", { type: "button", onclick }, foreign(cut(text.match(/"([^"]+)"/)?.[1] ?? text, 20)));
@@ -113,7 +120,10 @@ export function formCard() {
     section.spellings.add(state.input);
     // The user may be about to send it again, and that would now be a second call.
     const tookEffect = state.outcome && !section.outcome && lookOf(state.outcome) === "genuine";
-    if (tookEffect && section.isLate && section.spellings.has(input.value)) secrets.follow(input.value = "");
+    if (tookEffect && section.isLate && section.spellings.has(input.value)) {
+      input.value = "";
+      follow();
+    }
     Object.assign(section, { outcome: state.outcome, isDone: Boolean(state.outcome) && isSeen });
     section.element.dataset.look = state.outcome ? lookOf(state.outcome) : state.is_running ? "" : "fails";
     const forget = () => {
