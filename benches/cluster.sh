@@ -2,6 +2,7 @@
 # Runs four PBFT replicas in a scratch directory, for the scripts beside this file. Its argument is the directory of the programs.
 
 PATH=$(realpath "$1"):$PATH
+MODULES=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../examples/modules")
 scratch=$(mktemp -d)
 trap 'stop; rm -rf "$scratch"' EXIT
 cd "$scratch" || exit
@@ -22,6 +23,17 @@ start() {
     for id in 0 1 2 3; do
         until conclave --home "net/node$id/owner" applications >/dev/null 2>&1; do sleep 0.2; done
     done
+}
+
+deploy() {
+    local id owner module=(--module "$MODULES/$1.wasm")
+    id=$(conclave --home net/node0/owner propose deploy "$1" 1 --setup "$2" "${module[@]}")
+    for owner in 1 2 3; do conclave --home "net/node$owner/owner" approve "$id" "${module[@]}"; done
+}
+
+# Prints the URL in this file, once a server has written it there.
+url_in() {
+    until grep -om 1 'http://[^ ]*' "$1"; do sleep 0.2; done
 }
 
 stop() {

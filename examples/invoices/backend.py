@@ -1,20 +1,20 @@
-"""A back end for the invoices: it calls exactly once, and mirrors the events into SQLite.
+"""A back end for the invoices: it calls exactly once, confirms bids, and keeps a mirror in SQLite.
 
-python3 backend.py URL call KEY JSON
-python3 backend.py URL mirror FILE
+python3 backend.py URL GENESIS call KEY JSON
+python3 backend.py URL GENESIS confirm INVOICE BANK
+python3 backend.py URL GENESIS mirror FILE
+
+With Raft, which has no receipts, GENESIS is `none`.
 """
 
 import json
 import sqlite3
 import sys
-import time
-from http.client import HTTPException
-from typing import Any
-from urllib.error import HTTPError
-from urllib.request import Request, urlopen
 
-PATH = "/conclave/v1/applications/invoices"
-MAY_PASS = (429, 503, 504)
+from conclave_verify.gateway import Event, Gateway, GatewayError
+
+# A rate is a discount in hundredths of a percent.
+RATES = range(10_001)
 SCHEMA = """
     CREATE TABLE IF NOT EXISTS invoices
         (id PRIMARY KEY, supplier, buyer, amount, due_ms, status, bank, rate);
@@ -31,63 +31,63 @@ STATEMENTS = {
     "bid": ["INSERT INTO bids VALUES (:id, :by, :json)"],
     "financed": [
         "UPDATE invoices SET status = 'financed', bank = :bank, rate = :rate WHERE id = :id",
-        "DELETE FROM bids WHERE id = :id",
+        "DELETE FROM bids WHERE id = :id AND (bank != :bank OR :rate IS NOT NULL)",
     ],
 }
 
 
-def call(url: str, key: str, body: str) -> str:
-    """Send a call until its outcome is known. With the key, the ledger runs it only once."""
-    request = Request(f"{url}{PATH}/call", body.encode(), {"Idempotency-Key": key})
-    deadline = time.monotonic() + 3600  # The ledger remembers the key for a day.
-    while time.monotonic() < deadline:
-        try:
-            with urlopen(request, timeout=60) as response:
-                return str(response.read().decode())
-        except (OSError, HTTPException) as error:
-            pause_or_exit(error)
-    sys.exit("the outcome is unknown")
+def confirm(gateway: Gateway, invoice: str, bank: str) -> None:
+    """Take a bid without publishing its rate. The module cannot check that, so this does."""
+    row = gateway.get(f"invoices/inv/rows/{invoice}")
+    bid = json.loads(row.value)["bids"].get(bank) if row else None
+    if not bid:
+        sys.exit(f"{bank} has not bid on {invoice}")
+    rate = gateway.open(bid).get("$opened")
+    if type(rate) is not int or rate not in RATES:
+        sys.exit(f"the bid of {bank} is not a rate that this organization can read")
+    step = {"confirm": {"id": invoice, "bank": bank}}
+    gateway.call("invoices", step, idempotency_key=f"confirm {invoice} {bank}")
 
 
-def mirror(url: str, file: str) -> None:
+def mirror(gateway: Gateway, file: str) -> None:
     """Follow the events for ever. After any crash it goes on where the database ends."""
     database = sqlite3.connect(file)
     database.execute("PRAGMA journal_mode = WAL")
     database.executescript(SCHEMA)
-    while True:
-        (last,) = database.execute("SELECT event FROM place").fetchone()
-        try:
-            with urlopen(f"{url}{PATH}/events?after={last}", timeout=60) as stream:
-                for line in stream:
-                    # An error has no id. It ends the stream, and the next request gets its status.
-                    if line.startswith(b'data: {"id"') and line.endswith(b"\n"):
-                        store(database, json.loads(line.removeprefix(b"data: ")))
-        except (OSError, HTTPException) as error:
-            pause_or_exit(error)
+    (last,) = database.execute("SELECT event FROM place").fetchone()
+    for event in gateway.events("invoices", last):
+        store(database, event)
 
 
-def store(database: sqlite3.Connection, event: dict[str, Any]) -> None:
+def store(database: sqlite3.Connection, event: Event) -> None:
     """Write an event's effects and its id in one transaction, so that it counts exactly once."""
     with database:
-        for statement in STATEMENTS.get(event["kind"], []):
-            invoice, data = event["data"]
+        for statement in STATEMENTS.get(event.kind, []):
+            invoice, data = event.data
             database.execute(statement, {**(data or {}), "id": invoice, "json": json.dumps(data)})
-        database.execute("UPDATE place SET event = ?", [event["id"]])
+        database.execute("UPDATE place SET event = ?", [event.id])
 
 
-def pause_or_exit(error: Exception) -> None:
-    """Wait before another attempt, unless the gateway's response is final."""
-    if isinstance(error, HTTPError) and error.code not in MAY_PASS:
-        sys.exit(f"{error.code} {error.read().decode().strip()}")
-    sys.stderr.write(f"trying again after: {error}\n")
-    time.sleep(1)
+def main(gateway: Gateway, words: list[str]) -> None:
+    """Run the command."""
+    match words:
+        case ["call", key, step]:
+            reply = gateway.call("invoices", json.loads(step), idempotency_key=key)
+            print(json.dumps({"reply": reply.value, "repeated": reply.is_repeated}))
+        case ["confirm", invoice, bank]:
+            confirm(gateway, invoice, bank)
+        case ["mirror", file]:
+            mirror(gateway, file)
+        case _:
+            sys.exit(__doc__)
 
 
 if __name__ == "__main__":
     match sys.argv[1:]:
-        case [gateway, "call", idempotency_key, step]:
-            sys.stdout.write(call(gateway.rstrip("/"), idempotency_key, step))
-        case [gateway, "mirror", path]:
-            mirror(gateway.rstrip("/"), path)
+        case [url, genesis, *rest]:
+            try:
+                main(Gateway(url, None if genesis == "none" else genesis), rest)
+            except GatewayError as error:
+                sys.exit(str(error))
         case _:
             sys.exit(__doc__)

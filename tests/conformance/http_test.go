@@ -23,7 +23,7 @@ func TestHttp(t *testing.T) {
 		name, tag, file string
 		build           func(t *testing.T, source string) *exec.Cmd
 	}{
-		{"Python", "python", "pay.py", buildPython}, {"Go", "go", "pay.go", buildGo}, {"TypeScript", "ts", "pay.mts", buildTypeScript},
+		{"Go", "go", "pay.go", buildGo}, {"TypeScript", "ts", "pay.mts", buildTypeScript},
 	} {
 		t.Run(language.name, func(t *testing.T) {
 			bank := cluster.StartBank(t)
@@ -54,11 +54,6 @@ func TestHttp(t *testing.T) {
 			require.Contains(t, succeeds(t, language.build(t, source)), "key_reused")
 		})
 	}
-}
-
-func buildPython(t *testing.T, source string) *exec.Cmd {
-	// Without `site`, only the standard library can be imported.
-	return command(t, "python3", "-I", "-S", source)
 }
 
 func buildGo(t *testing.T, source string) *exec.Cmd {

@@ -51,6 +51,7 @@ mod power_loss;
 mod processes;
 mod proofs;
 mod pruning;
+mod python;
 mod quorum_reads;
 mod raft;
 mod recovery;

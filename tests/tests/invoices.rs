@@ -11,6 +11,7 @@ use std::process::Command;
 use std::time::UNIX_EPOCH;
 
 use crate::modules::deploy;
+use crate::python;
 use crate::sealed::leaks::contains;
 use crate::sealed::{hand_out, recipient};
 
@@ -28,14 +29,14 @@ fn an_invoice_is_financed_after_sealed_bids_and_an_upgrade_migrates() {
     let mut cluster = start(Setup::default());
     let (_gateway, address) = gateway(&cluster, 0, "127.0.0.1:0");
     let url = format!("http://{address}");
-    let python =
-        |key, step: &str| command::run(Path::new("python3"), [BACKEND, &url, "call", key, step]);
+    let genesis = cluster.genesis().display().to_string();
+    let python = |key, step: &str| {
+        command::run(&python::program(), [BACKEND, &url, &genesis, "call", key, step])
+    };
     let repeated = [(); 2]
         .map(|()| python("first", &drafts(0..150, FAR_MS)).succeeds().json()["repeated"].clone());
     assert_eq!(repeated, [false, true]);
-    python("again", &drafts(0..1, FAR_MS))
-        .exits(1)
-        .says(&[r#""code":"refused""#, r#""reason":"acme/0 is in inv already""#]);
+    python("again", &drafts(0..1, FAR_MS)).exits(1).says(&["refused", "acme/0 is in inv already"]);
 
     let accept = r#"{"accept":["acme/7"]}"#;
     let tried = cluster.conclave(1, &["call", "invoices", accept, "--dry-run"]).succeeds().stdout;
@@ -45,8 +46,7 @@ fn an_invoice_is_financed_after_sealed_bids_and_an_upgrade_migrates() {
         "{tried}"
     );
     call(&cluster, 0, accept).exits(4).says(&["only its buyer"]);
-    let [receipt, genesis] =
-        [cluster.scratch("receipt"), cluster.genesis()].map(|it| it.display().to_string());
+    let receipt = cluster.scratch("receipt").display().to_string();
     cluster.conclave(1, &["call", "invoices", accept, "--receipt", &receipt]).succeeds();
     let proven = cluster
         .conclave(2, &["receipt", "verify", &receipt, "--genesis", &genesis])
@@ -181,9 +181,12 @@ fn the_mirror_equals_the_ledger_after_kills_and_compaction_and_notices_a_restore
     // The address is this cluster's own, so nothing else takes the port while the gateway is away.
     let (mut served, address) = gateway(&cluster, 0, &format!("{}:0", cluster.nodes[0].http.ip()));
     let database = cluster.scratch("mirror.db").display().to_string();
-    let arguments = [BACKEND, &format!("http://{address}"), "mirror", &database];
+    let arguments = [BACKEND, &format!("http://{address}"), "none", "mirror", &database];
     let start_mirror = |cluster: &Cluster| {
-        Running::start(Command::new("python3").args(arguments), cluster.scratch("mirror.out"))
+        Running::start(
+            Command::new(python::program()).args(arguments),
+            cluster.scratch("mirror.out"),
+        )
     };
     let mut mirror = start_mirror(&cluster);
     for round in 0..4 {
@@ -240,8 +243,7 @@ fn the_mirror_equals_the_ledger_after_kills_and_compaction_and_notices_a_restore
     cluster.start_all();
     cluster.wait_ready();
     let _served = gateway(&cluster, 2, &address.to_string());
-    let refuses =
-        || command::run(Path::new("python3"), arguments).exits(1).says(&["410", "unknown_event"]);
+    let refuses = || command::run(&python::program(), arguments).exits(1).says(&["unknown_event"]);
     refuses();
     // Now the restored ledger has an event with the mirror's number too.
     (0..6).for_each(|round| {

@@ -104,7 +104,7 @@ fn at_most_one_bank_finances_an_invoice_and_none_can_copy_a_bid() {
     };
     assert_eq!(
         page.rows().unwrap()[0].1.financing,
-        Some(Financing { bank: "Alpha".into(), rate: 150 })
+        Some(Financing { bank: "Alpha".into(), rate: Some(150) })
     );
 }
 

@@ -35,7 +35,7 @@ pub struct Invoice {
     pub document: String,
     /// Its status.
     pub status: Status,
-    /// The sealed rate of each bank that has bid, until one of them finances it.
+    /// The sealed rate of each bank that has bid, until one of them finances it. A confirmed rate stays here.
     pub bids: BTreeMap<String, Envelope>,
     /// The bid that the supplier has taken.
     pub financing: Option<Financing>,
@@ -53,13 +53,13 @@ pub enum Status {
     Financed,
 }
 
-/// A bid that was opened.
+/// A bid that was taken.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Financing {
     /// The bank.
     pub bank: String,
-    /// Its discount, in hundredths of a percent.
-    pub rate: u32,
+    /// Its discount, in hundredths of a percent; `None` if the supplier has confirmed it, and it is still sealed.
+    pub rate: Option<u32>,
 }
 
 impl Invoice {

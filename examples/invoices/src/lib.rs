@@ -1,5 +1,5 @@
-//! Invoice financing. A supplier registers an invoice, its buyer accepts it, banks make sealed bids, and the supplier opens the one
-//! that it takes. The ledger sees to it that at most one bank finances an invoice.
+//! Invoice financing. A supplier registers an invoice, its buyer accepts it, banks make sealed bids, and the supplier opens or
+//! confirms the one that it takes. The ledger sees to it that at most one bank finances an invoice.
 
 mod invoice;
 mod steps;

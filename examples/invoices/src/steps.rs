@@ -31,6 +31,14 @@ pub enum Step {
         /// The opening of its bid.
         opening: Opening,
     },
+    /// The supplier takes a bid without publishing its rate. The rules cannot read the rate, so it counts only by this word of its
+    /// other reader.
+    Confirm {
+        /// The invoice.
+        id: String,
+        /// The bank. It bids only once, so its name says which envelope the supplier has read.
+        bank: String,
+    },
     /// Adds so many invoices to the indexes of an upgrade. Anybody repeats it until the reply is true.
     Migrate(usize),
 }
@@ -50,8 +58,9 @@ impl Step {
             Self::Accept(ids) => ids.iter().try_for_each(|id| accept(invoices, state, own, id))?,
             Self::Bid { id, rate } => bid(invoices, state, caller, &id, &rate)?,
             Self::Award { id, bank, opening } => {
-                award(invoices, state, own, &id, (bank, &opening))?
+                finance(invoices, state, own, &id, (bank, Some(&opening)))?
             }
+            Self::Confirm { id, bank } => finance(invoices, state, own, &id, (bank, None))?,
             Self::Migrate(count) => return invoices.reindex(state, count).map(Reply::Migrated),
         }
         Ok(Reply::Done)
@@ -114,19 +123,21 @@ fn bid(
     state.emit("bid", &(id, rate))
 }
 
-fn award(
+fn finance(
     invoices: &Table<Invoice>,
     state: &mut State<'_>,
     own: &str,
     id: &str,
-    (bank, opening): (String, &Opening),
+    (bank, opening): (String, Option<&Opening>),
 ) -> Result<(), Refused> {
     let now_ms = state.time_ms();
     let invoice = invoices.update(state, id, |invoice| {
         require(invoice.supplier == own, "only its supplier awards an invoice")?;
         invoice.require(Status::Accepted, now_ms)?;
-        let rate = invoice.bids.get(&bank).ok_or("this bank has not bid")?.open(opening)?;
-        (invoice.status, invoice.bids) = (Status::Financed, [].into());
+        let bid = invoice.bids.get(&bank).ok_or("this bank has not bid")?;
+        let rate = opening.map(|opening| bid.open(opening)).transpose()?;
+        invoice.bids.retain(|bidder, _| *bidder == bank && rate.is_none());
+        invoice.status = Status::Financed;
         invoice.financing = Some(Financing { bank, rate });
         Ok(())
     })?;

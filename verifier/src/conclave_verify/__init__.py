@@ -4,7 +4,7 @@ All trust comes from a `Genesis`. `verify_receipt` returns a `ProvenRequest`, wh
 decodes, or a `ProvenValue`. `verify_token` returns a `ProvenToken`. Both raise `NotProvenError`
 for any other file. A `Demand` asks for more signers. `verify_extract` passes each `Change` of an
 extract to a function, such as that of a `Sheet`. Each module names its section of
-docs/reference/formats.md.
+docs/reference/formats.md. The client for the gateway is in `conclave_verify.gateway`.
 """
 
 from .changes import Change

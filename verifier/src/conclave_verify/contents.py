@@ -37,6 +37,13 @@ def contents(request: Request) -> Fields:
     return fields
 
 
+def call_and_reply(request: Request) -> tuple[Fields, Fields]:
+    """Return only `asked` and `answered` of a call of an application, which takes far less time."""
+    return _decoded(request.operations or b"", _call), _decoded(
+        request.outcome.answer or b"", _reply
+    )
+
+
 def _store_writes(call: StoreCall) -> Fields:
     kept = iter(call.kept)
     puts = [
