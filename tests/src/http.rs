@@ -38,6 +38,19 @@ pub fn post_once(
     request("POST", address, path, &format!("Idempotency-Key: {key}\r\n"), json, wait::DEADLINE)
 }
 
+/// Puts JSON if a header's condition holds, such as `If-Match: "7"`.
+///
+/// # Errors
+/// As [`get`].
+pub fn put_if(
+    address: SocketAddr,
+    path: &str,
+    condition: &str,
+    json: &str,
+) -> Result<(u16, String), String> {
+    request("PUT", address, path, &format!("{condition}\r\n"), json, wait::DEADLINE)
+}
+
 fn request(
     method: &str,
     address: SocketAddr,

@@ -3,7 +3,6 @@
 use super::member::{Member, Role};
 use super::world::{FOUNDERS, HARBOR, World, concurrently};
 use crate::siege::SiegePlan;
-use crate::wait;
 use rand::seq::SliceRandom as _;
 use std::time::Duration;
 
@@ -56,13 +55,10 @@ pub(super) fn found(order: &SiegePlan, slack: Duration) -> World {
 fn open_for_business(member: &mut Member) {
     member.wait_ready();
     let organization = &member.organization;
-    wait::until("the owner to be registered", || {
-        let status = organization.workstation.attempt("conclave --home owner --timeout 2s status");
-        if status.code == 0 { Ok(()) } else { Err(status.stderr) }
-    });
+    organization.owner("sealed setup --out client --wait");
     organization.add_client("gateway", "$ORG/");
+    // Only a newcomer needs this file.
     organization.owner("sealed recipient >exchange/$ORG.recipient");
-    organization.owner("sealed key --out client");
     organization.owner("sealed key --out gateway");
     member.start_gateway();
 }

@@ -75,17 +75,25 @@ impl Organization {
         body: &Value,
     ) -> Result<Value, Value> {
         let (path, body) = (format!("/conclave/v1/{route}"), body.to_string());
-        let what = key.unwrap_or(route);
+        self.settle(key.unwrap_or(route), |address| match key {
+            Some(key) => http::post_once(address, &path, key, &body),
+            None => http::post(address, &path, &body),
+        })
+    }
+
+    /// As [`Self::post`], for any request that is safe to repeat. A condition that does not hold is an error too.
+    pub(super) fn settle(
+        &self,
+        what: &str,
+        send: impl Fn(SocketAddr) -> Result<(u16, String), String>,
+    ) -> Result<Value, Value> {
         let attempt = || {
             let address = self.gateway.lock().ok_or("the gateway is down")?;
-            let (status, text) = match key {
-                Some(key) => http::post_once(address, &path, key, &body)?,
-                None => http::post(address, &path, &body)?,
-            };
+            let (status, text) = send(address)?;
             let response = text.parse::<Value>().map_err(|_| format!("cut short: {text}"))?;
             match status {
                 200 => Ok(Ok(response)),
-                422 => Ok(Err(response)),
+                412 | 422 => Ok(Err(response)),
                 // 403 lasts from the revocation of a gateway's key until it runs with the next one.
                 403 | 429 | 503 | 504 => Err(text),
                 _ => panic!("{} got {status} for {what}: {text}", self.name),

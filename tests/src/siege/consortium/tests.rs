@@ -55,7 +55,7 @@ fn keeps_working(protocol: Protocol, factor: u64) {
 }
 
 fn each_load_notices_its_fault(world: &World, loads: &Loads) {
-    let Loads { payments, invoices, events, imports, locks, mirror } = loads;
+    let Loads { payments, invoices, events, imports, counter, locks, mirror } = loads;
     let [harbor, carrier] = [HARBOR, CARRIER].map(|index| world.organization(index));
     let notices = |load: &dyn Load, fault| {
         let faults =
@@ -86,6 +86,9 @@ fn each_load_notices_its_fault(world: &World, loads: &Loads) {
 
     carrier.command("import ../private/0.jsonl --prefix Carrier/Customs/manifests/").succeeds();
     notices(&**imports, "record 00000000");
+
+    counter.puts.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
+    notices(&**counter, "puts have made");
 
     // The first job now ends after the second has begun.
     harbor.workstation.run("sed -i '2{h;d};3G' exchange/crane");

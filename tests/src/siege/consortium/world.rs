@@ -143,11 +143,8 @@ impl World {
         self.organization(index).owner(&format!("proposals --wait --timeout {DEADLINE:?}"));
     }
 
-    /// Seals a prefix. The steps then change its recipients and their keys.
-    pub(super) fn seal(&mut self, seal: Seal) {
-        let (prefix, partner) = (seal.prefix, FOUNDERS[seal.partner]);
-        self.organization(seal.owner)
-            .owner(&format!("sealed create {prefix} --for {partner} exchange/{partner}.recipient"));
+    /// Has the steps change the recipients of a prefix that the founders have sealed.
+    pub(super) fn vary_readers(&mut self, seal: Seal) {
         self.seals.insert(seal, [seal.partner].into());
     }
 

@@ -24,7 +24,7 @@ pub(crate) struct Imports {
 
 impl Load for Imports {
     fn prepare(&self, world: &mut World) {
-        world.seal(Seal { prefix: "Carrier/Customs/", owner: CARRIER, partner: CUSTOMS });
+        world.vary_readers(Seal { prefix: "Carrier/Customs/", owner: CARRIER, partner: CUSTOMS });
     }
 
     fn start(self: Arc<Self>, world: &World, workers: &mut Workers) {

@@ -28,8 +28,8 @@ pub(crate) struct Invoices {
 impl Load for Invoices {
     fn prepare(&self, world: &mut World) {
         world.deploy(CUSTOMS, &format!("deploy invoices 1 --setup '{BOTH_BANKS}'"), MODULE);
-        world.seal(Seal { prefix: "Customs/Harbor/", owner: CUSTOMS, partner: HARBOR });
-        world.seal(Seal { prefix: "Insurer/Harbor/", owner: INSURER, partner: HARBOR });
+        world.vary_readers(Seal { prefix: "Customs/Harbor/", owner: CUSTOMS, partner: HARBOR });
+        world.vary_readers(Seal { prefix: "Insurer/Harbor/", owner: INSURER, partner: HARBOR });
     }
 
     fn start(self: Arc<Self>, world: &World, workers: &mut Workers) {

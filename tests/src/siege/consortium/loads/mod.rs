@@ -1,5 +1,6 @@
 //! The organizations' daily work. A new kind of it is a file that implements [`Load`], and a field of [`Loads`].
 
+mod counter;
 mod events;
 mod imports;
 pub(super) mod invoices;
@@ -33,18 +34,20 @@ pub(super) struct Loads {
     pub(super) invoices: Arc<invoices::Invoices>,
     pub(super) events: Arc<events::Followers>,
     pub(super) imports: Arc<imports::Imports>,
+    pub(super) counter: Arc<counter::Counter>,
     pub(super) locks: Arc<locks::Locks>,
     pub(super) mirror: Arc<mirror::Mirror>,
 }
 
 impl Loads {
     pub(super) fn all(&self) -> Vec<Arc<dyn Load>> {
-        let Self { payments, invoices, events, imports, locks, mirror } = self;
+        let Self { payments, invoices, events, imports, counter, locks, mirror } = self;
         vec![
             payments.clone(),
             invoices.clone(),
             events.clone(),
             imports.clone(),
+            counter.clone(),
             locks.clone(),
             mirror.clone(),
         ]

@@ -48,7 +48,7 @@ pub(super) fn change_recipients(world: &mut World, index: usize) {
         owner.owner(&format!("sealed remove {prefix} {name}"));
     } else {
         readers.insert(other);
-        owner.owner(&format!("sealed add {prefix} --for {name} exchange/{name}.recipient"));
+        owner.owner(&format!("sealed add {prefix} --for {name}"));
     }
     let put = |key: &str, more: &str| {
         owner.command(&format!(
