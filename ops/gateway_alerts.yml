@@ -9,7 +9,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The gateway {{ $labels.instance }} does not respond"
-          runbook: docs/use/etcd.md#as-a-service
+          runbook: docs/use/gateway.md#as-a-service
           action: >-
             If the process has ended, `journalctl -u conclave-gateway` says why. If it runs, check that Prometheus can reach the
             address of `--listen-metrics`.
@@ -40,5 +40,5 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The certificate of the gateway {{ $labels.instance }} expires within a week"
-          runbook: docs/use/etcd.md#whom-you-trust
+          runbook: docs/use/gateway.md#whom-you-trust
           action: Put a new certificate into its file. The gateway reads it by itself.

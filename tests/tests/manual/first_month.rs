@@ -61,7 +61,7 @@ impl Month {
         // One cluster is founded the earlier way, so its clients are not in the genesis.
         if protocol == EngineKind::Tendermint {
             page =
-                page.replace(between(&page, "## 2.", "## 5."), include_str!("separate_files.md"));
+                page.replace(between(&page, "## 2.", "## 4."), include_str!("separate_files.md"));
         }
         Self { protocol, cluster: follow(&adapted(&page, protocol, name)), compacted: 0 }
     }

@@ -18,6 +18,8 @@ pub(super) struct Machines {
     pub(super) workstations: Vec<Shell>,
     /// The output of the blocks that warned of something.
     pub(super) warnings: Vec<String>,
+    /// Whether the last organization is a founder too.
+    pub(super) are_five: bool,
     organizations: Vec<String>,
     pub(super) root: TempDir,
     pub(super) network: Network,
@@ -46,10 +48,22 @@ impl Machines {
             servers,
             workstations,
             warnings: Vec::new(),
+            are_five: false,
             organizations,
             root,
             network,
         }
+    }
+
+    /// The machines that the first line of a block names.
+    pub(super) fn meant(&self, label: &str) -> Vec<&Shell> {
+        let shells = if label.contains("server") { &self.servers } else { &self.workstations };
+        let is_meant = |name: &str| {
+            let is_new = name == NEWCOMER && !self.are_five;
+            label.contains(name) || label.contains(if is_new { "the new" } else { "each" })
+        };
+        let named = shells.iter().zip(&self.organizations).filter(|(_, name)| is_meant(name));
+        named.map(|(shell, _)| shell).collect()
     }
 
     /// Runs the blocks of this text. A block's last command may start a node.
@@ -67,21 +81,28 @@ impl Machines {
                 continue;
             }
             let (label, script) = text.split_once('\n').expect("a label and commands");
-            let (script, start) =
-                script.split_at(script.find("conclave-node start").unwrap_or(script.len()));
-            let shells = if label.contains("server") { &self.servers } else { &self.workstations };
-            let is_meant = |name: &str| {
-                label.contains(name)
-                    || label.contains(if name == NEWCOMER { "the new" } else { "each" })
+            let last = script.trim_end().rfind('\n').map_or(0, |end| end + 1);
+            let starts =
+                script[last..].contains("conclave-node start") || script.contains("--start");
+            let (script, start) = script.split_at(if starts { last } else { script.len() });
+            let (shells, script) = (self.meant(label), format!("{patience}{script}"));
+            // Organizations that wait for each other cannot take turns.
+            let outcomes: Vec<_> = if script.contains("--wait") {
+                std::thread::scope(|scope| {
+                    let runs =
+                        Vec::from_iter(shells.iter().map(|it| scope.spawn(|| it.run(&script))));
+                    runs.into_iter().map(|run| run.join().expect("it succeeds")).collect()
+                })
+            } else {
+                shells.iter().map(|shell| shell.run(&script)).collect()
             };
+            let started =
+                Vec::from_iter(shells.iter().filter(|_| starts).map(|it| it.start(start)));
+            self.nodes.extend(started);
             outputs.clear();
-            for (shell, _) in
-                shells.iter().zip(&self.organizations).filter(|(_, name)| is_meant(name))
-            {
-                let outcome = shell.run(&format!("{patience}{script}"));
+            for outcome in outcomes {
                 outputs.push(outcome.stdout);
                 self.warnings.extend(Some(outcome.stderr).filter(|it| it.contains("warning")));
-                self.nodes.extend((!start.is_empty()).then(|| shell.start(start)));
             }
             assert!(!outputs.is_empty(), "{label} names no machine");
             // A reader would not type the next command before the nodes are up.

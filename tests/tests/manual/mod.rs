@@ -9,6 +9,7 @@ mod links;
 mod machines;
 mod members;
 mod past;
+mod pilot;
 mod sealed;
 mod security;
 mod tutorial;

@@ -10,17 +10,20 @@ pub(super) fn adapted(page: &str, protocol: EngineKind, name: &str) -> String {
     let mut page =
         page.replace("--name trade-ledger", &format!("--name {name} --protocol {protocol}"));
     if protocol == EngineKind::Raft {
-        page = page.replace(between(&page, "Anybody who has the genesis", "## 6."), "");
+        page = page.replace(between(&page, "Anybody who has the genesis", "## 5."), "");
         page = page.replace(" --receipt exchange/receipt.json", "");
         page = page.replace("conclave-node init ", "conclave-node init --new-cluster ");
     }
     page
 }
 
-/// Follows this text of the page, up to the step that needs the Debian package and systemd.
+/// Follows this text of the page, up to the step that gives the clients encryption keys.
 pub(super) fn follow(page: &str) -> Machines {
     let mut machines = Machines::empty();
-    machines.follow(between(page, "", "## 7."));
+    machines.follow(between(page, "", "## 5."));
+    machines.follow(
+        "```sh\n# On each workstation\nuntil conclave --home owner status; do sleep 1; done\n```",
+    );
     assert_eq!(machines.nodes.len(), 4);
     assert!(machines.nodes.iter_mut().all(|node| node.ended().is_none()), "a node has ended");
     machines
@@ -40,9 +43,9 @@ pub(super) fn commands(text: &str, word: &str) -> usize {
 }
 
 #[test]
-fn the_tutorial_takes_six_commands_one_file_and_no_vote() {
+fn the_tutorial_takes_four_commands_one_file_and_no_vote() {
     let page = page("start/tutorial.md");
-    assert_eq!(commands(between(&page, "", "Carrier can read it"), "On"), 6);
+    assert_eq!(commands(between(&page, "", "## 4."), "On"), 4);
     let machines = follow(&page);
     assert!(machines.warnings.is_empty(), "{:?}", machines.warnings);
     let sent = machines.servers[0].run("test ! -e replica/owner; LC_ALL=C ls exchange").stdout;
