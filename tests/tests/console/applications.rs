@@ -393,10 +393,18 @@ fn the_form_makes_the_opening_of_the_chosen_bid_and_says_that_it_publishes_the_v
             "(it => {{ it.value = it.value{change}; it.dispatchEvent(new Event('input')) }})(document.querySelector('.invoke textarea'))"
         ));
     };
-    edit(".replace('text', 'acme/7').replace('text', 'initech')");
-    browser.until_text(".openings select", "157, by initech about acme/7");
-    assert_eq!(browser.value("document.querySelector('.openings select').length"), 2);
-    browser.run("Object.assign(document.querySelector('.openings select'), { value: '0' }).dispatchEvent(new Event('change'))");
+    edit(".replace('text', 'acme/8').replace('text', 'initech')");
+    let choose = |label: &str| {
+        browser.until_text(".openings select", label);
+        assert_eq!(browser.value("document.querySelector('.openings select').length"), 2);
+        browser.run("Object.assign(document.querySelector('.openings select'), { value: '0' }).dispatchEvent(new Event('change'))");
+    };
+    let typed = || browser.value("document.querySelector('.invoke textarea').value").to_string();
+    choose("158, by initech about acme/8");
+    assert!(typed().contains(r#"\"158\""#), "{}", typed());
+    edit(".replace('acme/8', 'acme/7')");
+    assert!(!typed().contains(r#"\"158\""#), "{}", typed());
+    choose("157, by initech about acme/7");
     browser.inspect("applications-opening");
     browser.click("#send");
     browser.until_text(".emitted", r#""rate":157"#);

@@ -24,9 +24,12 @@ export function openingsPart(input) {
     const search = element.hidden ? null : JSON.stringify({ prefix, subjects: subjectsOf(input.value) });
     if (search === searched) return;
     searched = search;
+    // The chosen opening is of another subject now, and a refused call would publish it all the same.
+    if (choice.value) put(undefined);
     clearTimeout(typing);
     // Nothing is chosen in advance, and an earlier search must not be offered for another subject.
-    newest(Promise.resolve([]), found => offer(found, "Looking for envelopes…"), () => null);
+    offer([], "Looking for envelopes…");
+    newest(Promise.resolve(), () => null, () => null);
     if (search) typing = setTimeout(() => newest(call("applications/openings", JSON.parse(search)), onFound, sentence => offer([], sentence)), TYPING_MS);
   }
 
@@ -39,7 +42,8 @@ export function openingsPart(input) {
   }
 
   function put(envelope) {
-    input.value = input.value.replace(OPENING, () => envelope?.opening ?? '{"blinding":"text","value":"text"}');
+    const found = OPENING.exec(input.value);
+    if (found) input.setRangeText(envelope?.opening ?? '{"blinding":"text","value":"text"}', found.index, found.index + found[0].length);
   }
 
   return { element, follow };
