@@ -47,6 +47,7 @@ def confirm(gateway: Gateway, invoice: str, bank: str) -> None:
         sys.exit(f"the bid of {bank} is not a rate that this organization can read")
     step = {"confirm": {"id": invoice, "bank": bank}}
     gateway.call("invoices", step, idempotency_key=f"confirm {invoice} {bank}")
+    print(f"{bank} finances {invoice} at {rate}")
 
 
 def mirror(gateway: Gateway, file: str) -> None:

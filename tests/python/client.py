@@ -128,18 +128,22 @@ class Client(unittest.TestCase):
                 body = self.rfile.read(int(self.headers.get("content-length", 0)))
                 headers = {k: v for k, v in self.headers.items() if k.startswith(("If", "Idem"))}
                 got = urllib3.request(self.command, url + self.path, body=body, headers=headers)
-                result = got.json() if self.command == "GET" else spoil(got.json())
+                result = got.json() if got.data else {}
+                result = result if self.command == "GET" else spoil(result)
                 if result is not None:
                     self.send_response(got.status)
+                    self.send_header("etag", got.headers.get("etag", ""))
                     self.end_headers()
                     self.wfile.write(json.dumps(result).encode())
 
             do_GET = do_PUT = do_POST = do_DELETE = relay  # noqa: N815
 
-            def log_message(self, *_):
-                pass
+        return self.serve(Proxy, **options)
 
-        server = self.enterContext(ThreadingHTTPServer(("127.0.0.1", 0), Proxy))
+    def serve(self, handler, **options):
+        """Return a client of this handler."""
+        handler.log_message = lambda *_: None
+        server = self.enterContext(ThreadingHTTPServer(("127.0.0.1", 0), handler))
         threading.Thread(target=server.serve_forever, daemon=True).start()
         self.addCleanup(server.shutdown)
         return Gateway(f"http://127.0.0.1:{server.server_port}", GENESIS, **options)
@@ -198,13 +202,14 @@ class Client(unittest.TestCase):
         self.assertRaises(GatewayError, acme.put, "acme/initech/p", "1", sealed_for="umbrella")
         self.assertRaises(ValueError, acme.put, "open/p", "1", sealed_for=[])
         self.assertEqual(initech.disclose("acme/initech/p").proven.disclosed.value, b"410")
+        self.assertTrue(umbrella.delete("acme/initech/p").receipt)
 
     def test_a_refusal_has_its_reason_and_a_plain_secret_is_withheld(self):
         with self.assertRaises(RefusedError) as caught:
             acme.call("invoices", {"accept": ["acme/3"]})
         self.assertEqual(caught.exception.reason, "only its buyer accepts an invoice")
         self.assertTrue(caught.exception.receipt)
-        with self.assertRaisesRegex(RefusedError, "secret") as caught:
+        with self.assertRaisesRegex(RefusedError, r'Secret\("rate"') as caught:
             initech.call("invoices", {"bid": {"id": "acme/3", "rate": 1}})
         self.assertIsNone(caught.exception.receipt)
 
@@ -219,6 +224,38 @@ class Client(unittest.TestCase):
         self.assertRaises(
             OutcomeUnknownError, self.losing_first().put, "open/k", "1", if_absent=True
         )
+
+    def test_a_key_that_was_taken_meanwhile_is_not_created_again(self):
+        for options in [{}, {"if_absent": True}]:
+            taken = self.losing_first(lambda: acme.delete("open/job"))
+            self.assertRaises(OutcomeUnknownError, taken.put, "open/job", "pay", **options)
+            self.assertIsNone(acme.get("open/job"))
+        # A delete from before the put is no reason to give up.
+        self.assertTrue(acme._was_not_deleted(b"open/job", 1 << 40))
+        self.assertTrue(acme._was_not_deleted(b"open/never", 0))
+
+    def test_another_clusters_genesis_is_refused_before_anything_is_sent(self):
+        stranger = Gateway(URLS[0], ROOT / "tests/vectors/genesis.toml")
+        for request in [lambda: stranger.put("open/s", "1"), lambda: next(stranger.events("a"))]:
+            self.assertRaisesRegex(GatewayError, "other_cluster", request)
+        self.assertIsNone(acme.get("open/s"))
+
+    def test_a_listing_that_a_proxy_cuts_is_resumed(self):
+        class Cutting(BaseHTTPRequestHandler):
+            def do_GET(self):
+                parts = urllib3.request("GET", URLS[0] + self.path).data.split(b"\n\n")
+                self.send_response(200)
+                self.end_headers()
+                self.wfile.write(b"\n\n".join(parts[:8]) + b"\n\n")
+
+        cut, whole = (
+            list(it.events("invoices", follow=False)) for it in (self.serve(Cutting), acme)
+        )
+        self.assertEqual((cut, len(cut) > 40), (whole, True))
+
+    def test_a_partners_long_number_is_readable(self):
+        envelope = http("POST", "wrap?prefix=initech/acme/&about=a", "9" * 5000, url=URLS[1]).json()
+        self.assertEqual(str(acme.open(envelope)["$opened"]), "9" * 5000)
 
     def test_an_unknown_outcome_is_settled_with_the_key_of_its_error(self):
         with self.assertRaises(OutcomeUnknownError) as caught:

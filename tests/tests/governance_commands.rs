@@ -210,8 +210,10 @@ fn on_a_cluster_that_has_not_switched_each_command_says_what_it_waits_for() {
         (&owner, "propose remove-replica 2"),
         (&owner, "approve abcd"),
     ] {
-        assert_refused(run_in(home, line), 4, "conclave-node consent 2");
+        assert_refused(run_in(home, line), 4, "`conclave status`");
     }
+    let status = run_in(&admin, "status").succeeds().stdout;
+    assert!(status.contains("conclave-node consent 5"), "{status}");
     let members = run_in(&admin, "members --current -w json").succeeds().json();
     assert_eq!(members.as_array().map(Vec::len), Some(3));
 }

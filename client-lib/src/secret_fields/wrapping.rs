@@ -69,7 +69,7 @@ impl Client {
         if self.announced_list().await?.get(prefix).is_none() {
             let mistake = if wrap.under.is_some() { "it" } else { "the first reader's name" };
             return Err(ClientError::withheld(format!(
-                "{} is not a sealed prefix; check {mistake} against `conclave sealed list`",
+                "{} is not a sealed prefix; check {mistake} against `conclave sealed list` (`sealed setup` seals for a partner that came late)",
                 shown(prefix, 200)
             )));
         }

@@ -36,6 +36,12 @@ impl ConsentFile {
         Self { version, leaves_behind: LeftBehind::Anybody }
     }
 
+    /// The consent of any other new home. Its cluster may have an earlier version, and only an operator leaves others behind.
+    #[must_use]
+    pub fn waiting_for_all(version: ClusterVersion) -> Self {
+        Self { version, leaves_behind: LeftBehind::Named(Vec::new()) }
+    }
+
     /// Reads the consent of a home; `None` if its operator has given none.
     ///
     /// # Errors

@@ -94,7 +94,9 @@ pub fn require_founder(home: &Path, founding: &Founding) -> Result<(), ConfigErr
             "the key that signed client.join is not here; put it back as `key`",
         ));
     }
-    if !founding.keys.values().any(|keys| keys.owner == own || keys.client == own) {
+    // A home that was made again from its key has signed another statement.
+    let mut named = founding.keys.values().flat_map(|keys| [&keys.owner.value, &keys.client.value]);
+    if !named.any(|it| it.key == own.value.key && it.organization == own.value.organization) {
         let name = &own.value.organization;
         return Err(invalid(
             home,

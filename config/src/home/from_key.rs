@@ -75,7 +75,7 @@ fn restore_if(
         super::replica_keys::save_entry(home, &key, &member)?;
     }
     if options.version > ClusterVersion::FIRST {
-        ConsentFile::of_founder(options.version).give(home)?;
+        ConsentFile::waiting_for_all(options.version).give(home)?;
     }
     let http = options.http_address.or_else(|| default_http(&member));
     // A `node.toml.partial` would tell `init` that the journal beside it never ran, so this takes another name.

@@ -52,7 +52,7 @@ use conclave_crypto::{Digest, SecretKey};
 use conclave_protocol::join::{Join, Seat};
 use conclave_protocol::membership::{Genesis, Member};
 use conclave_protocol::types::ReplicaId;
-use conclave_protocol::version::{ClusterVersion, LeftBehind};
+use conclave_protocol::version::ClusterVersion;
 use conclave_system::lock::DirectoryLock;
 use consent_file::ConsentFile;
 use members_file::MembersFile;
@@ -256,9 +256,7 @@ pub fn join<E: From<ConfigError>>(
         join_file::save(home.join(replica_keys::JOIN_FILE_NAME), &join)?;
         key.write_pem(home.join("key")).map_err(ConfigError::from)?;
         members.store(home, &genesis)?;
-        // Its cluster may have an earlier version, and only an operator leaves others behind.
-        let leaves_behind = LeftBehind::Named(Vec::new());
-        ConsentFile { version: ClusterVersion::NEWEST, leaves_behind }.give(home)?;
+        ConsentFile::waiting_for_all(ClusterVersion::NEWEST).give(home)?;
         if let Some(owner) = &options.owner {
             name_owner(home, replica, owner)?;
         }
@@ -281,7 +279,7 @@ fn require_new_id(
     }
 }
 
-/// Writes a founder's consent, and names its owner.
+/// Writes a new replica's consent, and names its owner.
 fn write_governance(
     home: &Path,
     replica: &NewReplica<'_>,
@@ -293,7 +291,9 @@ fn write_governance(
     }
     name_owner(home, replica, owner)?;
     // A consent is final, so it follows everything that may be refused.
-    ConsentFile::of_founder(version).give(home).map(drop)
+    let is_founder = replica.genesis.membership.members.contains(replica.member);
+    let consent = if is_founder { ConsentFile::of_founder } else { ConsentFile::waiting_for_all };
+    consent(version).give(home).map(drop)
 }
 
 fn name_owner(

@@ -14,7 +14,7 @@ use conclave_config::home::replica_keys;
 use conclave_crypto::signature::Signed;
 use conclave_ledger::executor::Executor;
 use conclave_protocol::membership::Member;
-use conclave_protocol::version::{ClusterVersion, LeftBehind};
+use conclave_protocol::version::ClusterVersion;
 use std::sync::Arc;
 
 impl Node {
@@ -126,7 +126,7 @@ impl Node {
         let Some(version) = higher.find(|it| reason == it.lacks_consent()) else {
             return Ok(false);
         };
-        ConsentFile { version, leaves_behind: LeftBehind::Named(Vec::new()) }.give(&self.home)?;
+        ConsentFile::waiting_for_all(version).give(&self.home)?;
         tracing::info!(%version, "this replica consents to the version that --cluster-version names, and goes on");
         Ok(true)
     }

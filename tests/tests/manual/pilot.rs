@@ -117,7 +117,19 @@ fn a_quorum_of_the_founders_has_a_whole_cluster_and_a_late_one_gets_its_owner() 
     };
     assert_eq!(setup(1), ["unpublished"; 3]);
     assert_eq!(setup(0), ["sealed", "unpublished", "unpublished"]);
-    machines.workstations[2].run("conclave --home client lock Customs/lock -- true");
+    let customs = &machines.workstations[2];
+    customs.run("conclave --home client lock Customs/lock -- true");
+    let doctor = customs.attempt("conclave --home client doctor").stdout;
+    assert!(doctor.contains("Insurer") && !doctor.contains("consent"), "{doctor}");
+    // While an owner waits for the late founder, its client trades with the others, and publishes nothing.
+    let mut waiting = customs
+        .spawn("conclave --home owner sealed setup --out client --wait 2>&1", customs.path("out"));
+    waiting.prints("waiting for Insurer");
+    customs.run("conclave --home client put Customs/Harbor/duty 5 --sealed-for Harbor");
+    customs
+        .attempt("conclave --home client put Customs/Insurer/duty 5")
+        .exits(3)
+        .says(&["sealed setup"]);
     let early = machines.workstations[3]
         .attempt("conclave --home owner --timeout 2s sealed setup --out client");
     assert!(
@@ -125,12 +137,19 @@ fn a_quorum_of_the_founders_has_a_whole_cluster_and_a_late_one_gets_its_owner() 
         "{}",
         early.stderr
     );
-    early.says(&["from when its replica has joined the others"]);
+    early.says(&["from a moment after its replica has joined the others"]);
 
     let line = blocks(start).next().expect("the command").1.lines().last().expect("its line");
     let _late = machines.servers[3].start(line);
-    assert_eq!(setup(3), ["sealed", "unpublished", "sealed"]);
-    assert_eq!(setup(0), ["sealed", "unpublished", "sealed"]);
+    assert_eq!(setup(3), ["sealed"; 3]);
+    assert_eq!(waiting.ends(), Some(0));
+    customs.run("conclave --home client put Customs/Insurer/duty 5 --sealed-for Insurer");
+    // This home is made again from its key, and learns the founders from their join files.
+    machines.workstations[0].run(
+        "mv owner old; conclave init --key old/key --genesis genesis.toml --organization $ORG --home owner
+        conclave genesis assemble exchange/*.join --name trade-ledger --homes owner",
+    );
+    assert_eq!(setup(0), ["sealed"; 3]);
     let put = "conclave --home client put Harbor/Insurer/premium 9 --sealed-for Insurer";
     machines.workstations[0].run(put);
     let read = machines.workstations[3].run("conclave --home client get Harbor/Insurer/premium");

@@ -121,7 +121,7 @@ fn a_swapped_recipient_file_is_refused() {
     sh("owner 0 sealed add deals/ acme.recipient --for globex")
         .exits(3)
         .says(&["--for does not name"]);
-    sh("owner 0 sealed add deals/ --for initech").exits(3).says(&["no current recipient file"]);
+    sh("owner 0 sealed add deals/ --for initech").exits(3).says(&["has not published its key"]);
     sh("owner 2 sealed key --out net/client2").succeeds();
     assert_eq!(deals(&cluster, 2), "(sealed)");
     // A file may well be named after the organization to which it was sent.

@@ -16,8 +16,11 @@ fn a_published_key_replaces_the_old_one_in_all_seals() {
     sh("client 0 put deals/2 two").succeeds();
     assert_eq!(deals(&cluster, 1), "one (sealed)");
 
-    // Publishing alone introduces nobody.
-    sh("owner 2 sealed recipient --next; owner 0 sealed add deals/ --for initech").exits(3);
+    // Publishing alone introduces nobody to a home that does not know the founders.
+    sh("jq 'del(.founders)' net/node0/owner/seals.json >file; mv file net/node0/owner/seals.json
+        owner 2 sealed recipient --next; owner 0 sealed add deals/ --for initech")
+    .exits(3)
+    .says(&["no current recipient file"]);
     // The owner's key is the backup of all earlier keys.
     sh("owner 0 sealed remove deals/ globex; owner 1 sealed recipient --next; owner 0 sealed renew
         rm net/client1/encryption-key.*; owner 1 sealed key --out net/client1")

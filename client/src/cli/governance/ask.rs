@@ -171,7 +171,7 @@ pub(in crate::cli) fn explain(error: GovernError) -> Failure {
         return error.into();
     }
     // The replicas refuse the connection, and so cannot tell the reason.
-    let message = "the cluster does not know this key: a client has to be added first, and an owner is known from when its replica has \
+    let message = "the cluster does not know this key: a client has to be added first, and an owner is known from a moment after its replica has \
         joined the others until it is replaced; `conclave status` with a client's home shows what the cluster waits for";
     Failure::new(error.exit_code(), message)
 }

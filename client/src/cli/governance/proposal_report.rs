@@ -207,7 +207,7 @@ impl fmt::Display for OpenProposal {
 
 impl fmt::Display for Voter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let unowned = if self.owner.is_none() { ", which has no owner" } else { "" };
+        let unowned = if self.owner.is_none() { ", which has not named its owner yet" } else { "" };
         write!(f, "{} (replica {}{unowned})", printable(&self.organization), self.replica)
     }
 }
@@ -241,7 +241,7 @@ proposal abab01ababababab: remove replica 6
   proposed by  org0 (replica 0)
   afterwards   n = 6 voters, of which f = 1 may fail
   votes        2 of 5 required: org0 (replica 0), org2 (replica 2)
-  not voted    org1 (replica 1), org3 (replica 3), org4 (replica 4), org5 (replica 5, which has no owner), org6 (replica 6)
+  not voted    org1 (replica 1), org3 (replica 3), org4 (replica 4), org5 (replica 5, which has not named its owner yet), org6 (replica 6)
   expires      2024-02-29T12:00:00.125Z
 ";
         assert_eq!(

@@ -108,7 +108,8 @@ impl Survey {
             let (next, governed) = (ClusterVersion::NEWEST, ClusterVersion::GOVERNED);
             text += &if version < governed {
                 format!(
-                    " Changes of members need version {governed}, to which no operator has consented yet."
+                    " Changes of members need version {governed}, to which no operator has consented yet; each does that with \
+                     `conclave-node consent {next}`."
                 )
             } else {
                 format!(" This release has version {next}, to which no operator has consented yet.")

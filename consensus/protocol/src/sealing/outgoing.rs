@@ -34,13 +34,14 @@ pub enum Withheld {
     Sealed(SealError),
     /// The writer has named its readers, and this key lies under no seal.
     #[error(
-        "{0:?} is under no sealed prefix, so every organization could read its value; check it against `conclave sealed list`"
+        "{0:?} is under no sealed prefix, so every organization could read its value; check it against `conclave sealed list` \
+         (`sealed setup` seals for a partner that came late)"
     )]
     Unsealed(String),
     /// The home has an encryption key, and this key lies under neither a seal nor a public prefix.
     #[error(
-        "{0:?} is under no sealed prefix, so every organization could read its value; check it against `conclave sealed list`, or if \
-         the value is public, add --public, or list its prefix in public_prefixes of client.toml (`conclave sealed key --public PREFIX`)"
+        "{0:?} is under no sealed prefix, so every organization could read its value; check it against `conclave sealed list` \
+         (`sealed setup` seals for a partner that came late), or if the value is public, add --public, or list its prefix in public_prefixes of client.toml (`conclave sealed key --public PREFIX`)"
     )]
     NotPublic(String),
     /// The seal over this key has these recipients, which the writer has not named.

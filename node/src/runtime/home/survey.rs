@@ -8,6 +8,7 @@ use conclave_ledger::storage::TableReader;
 use conclave_protocol::membership::Genesis;
 use conclave_protocol::message::{BatchChange, EpochEnd};
 use conclave_protocol::table::{StorageError, Table};
+use conclave_protocol::version::LeftBehind;
 use std::ops::ControlFlow;
 
 /// The ends of epochs, and the rows and their bytes, that one step reads at most.
@@ -51,8 +52,11 @@ impl Survey {
         match &end.batch.change {
             Some(BatchChange::Version(switch)) => {
                 let has_consented = |id| switch.consents.iter().any(|it| it.value.replica == id);
+                // Founders wait for nobody, and one that starts late has its consent already.
+                let is_founding =
+                    switch.consents.iter().all(|it| it.value.leaves_behind == LeftBehind::Anybody);
                 self.findings.left_behind =
-                    end.next.ids().filter(|id| !has_consented(*id)).collect();
+                    end.next.ids().filter(|id| !is_founding && !has_consented(*id)).collect();
             }
             Some(BatchChange::Configure(next))
                 if next.limits.key_bytes_max != self.key_bytes_max =>

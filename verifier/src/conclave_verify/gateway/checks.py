@@ -1,13 +1,11 @@
 """Checks that a genuine receipt is that of the request which the client has sent."""
 
-import json
-
 from ..contents import call_and_reply
 from ..envelopes import commitment_in
 from ..errors import NotProvenError, require
 from ..facts import ProvenRequest
 from ..store_call import StoreCall, puts_that_ran
-from .results import Json, Receipt
+from .results import Json, Receipt, loads
 
 _OTHER = "the gateway has sent the receipt of another request"
 
@@ -18,7 +16,7 @@ def check_call(receipt: Receipt, name: str, sent: str | None, response: Json) ->
     require(asked.get("call") == name and sent in (None, asked["input"]), _OTHER)
     match answered:
         case {"reply": str(reply)} if "reply" in response:
-            is_same = _closed(json.loads(reply)) == _closed(response["reply"])
+            is_same = _closed(loads(reply)) == _closed(response["reply"])
         case {"failure": _, "refusal": reason} if "error" in response:
             is_same = reason == response.get("reason")
         case _:

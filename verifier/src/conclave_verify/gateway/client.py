@@ -4,10 +4,12 @@ import base64
 import json
 import math
 import os
+import re
 import ssl
 import time
 import uuid
 from collections.abc import Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Self
 from urllib.parse import quote
@@ -18,11 +20,12 @@ from ..genesis import Genesis
 from ..verify import verify_receipt
 from .checks import check_call, check_write, may_be
 from .errors import ChangedError, GatewayError, OutcomeUnknownError, RefusedError
-from .results import Entry, Event, Json, Receipt, Reply, Secret, Written
+from .results import Entry, Event, Json, Receipt, Reply, Secret, Written, loads
 from .transport import Attempts, Query, Response, Transport
 
 # The ledger remembers an idempotency key for a day, and a later attempt could run a call again.
 _PATIENCE_MAX_S = 12 * 3600
+_UNPROVEN = "its receipt is not valid: "
 
 
 class Gateway:
@@ -48,7 +51,8 @@ class Gateway:
             raise ValueError(f"patience_s must be from 0 to {_PATIENCE_MAX_S}")
         if not isinstance(genesis, Genesis | None):
             genesis = Genesis.parse(Path(genesis).read_bytes())
-        self._genesis, self._transport = genesis, Transport(url, patience_s, tls)
+        self._genesis = genesis
+        self._transport = Transport(url, patience_s, tls, genesis.cluster if genesis else None)
         self._receipt: Query = {"receipt": "quick" if genesis else None}
 
     def __enter__(self) -> Self:
@@ -128,25 +132,29 @@ class Gateway:
         text, query = _json(data), {**self._receipt, **_secret(secret), "open": "true"}
         path, once = _route(application, "call"), {"Idempotency-Key": key}
         try:
-            response = self._transport.send("POST", path, query, text.encode(), once=once)
+            response = self._transport.send("POST", path, query, text.encode(), headers=once)
         except OutcomeUnknownError as error:
             raise OutcomeUnknownError(error.message, key) from None
         result = response.json
-        if response.status not in (200, 422):
-            # Any other status describes only the last attempt.
+        if response.status not in (200, 422) or (result.get("withheld") and response.was_uncertain):
+            # This describes only the last attempt.
             is_open = response.was_uncertain or response.status == 502
             raise OutcomeUnknownError(result["message"], key) if is_open else response.error()
         try:
             receipt = self._receipt_of(result)
             if "open_error" in result:
                 result["reply"] = self.open(result["reply"])
+            if receipt:
+                check_call(receipt, f"{application}#{key}", None if secret else text, result)
         except GatewayError as error:
             why = f"the call has run, but its result cannot be checked: {error.message}"
             raise OutcomeUnknownError(why, key) from None
-        if receipt:
-            check_call(receipt, f"{application}#{key}", None if secret else text, result)
+        except NotProvenError as error:
+            raise NotProvenError(
+                f"the call with idempotency_key={key!r} may have run, but {_UNPROVEN}{error}"
+            ) from None
         if response.status == 422:
-            raise RefusedError(result["message"], result.get("reason"), receipt)
+            raise _refusal(result, receipt)
         return Reply(result["reply"], result["position"], result["repeated"], receipt)
 
     def query(self, application: str, data: Json, *, secret: Secret | None = None) -> Json:
@@ -154,7 +162,7 @@ class Gateway:
         path, query = _route(application, "query"), {**_secret(secret), "open": "true"}
         response = self._transport.send("POST", path, query, _json(data).encode())
         if response.status == 422:
-            raise RefusedError(response.json["message"], response.json.get("reason"), None)
+            raise _refusal(response.json, None)
         result = response.result()
         return self.open(result["reply"]) if "open_error" in result else result["reply"]
 
@@ -167,14 +175,17 @@ class Gateway:
         patience_s = math.inf if follow else self._transport.patience_s
         attempts, path = Attempts(patience_s), _route(application, "events")
         while True:
-            query = {"after": after, "follow": str(follow).lower(), "open": "true"}
+            query = {
+                "after": after,
+                "follow": str(follow).lower(),
+                "open": "true",
+                "mark_end": "true",
+            }
             for line in self._transport.lines(path, query, attempts):
-                if line is None:
-                    if not follow:
-                        return
-                    attempts.failed("the gateway has ended the stream of events")
-                elif line.startswith(b"data: "):
-                    found = json.loads(line.removeprefix(b"data: "))
+                if line == b"event: end\n":
+                    return
+                if line.startswith(b"data: "):
+                    found = loads(line.removeprefix(b"data: "))
                     if "error" in found:
                         # If the error is final, the next request gets its status.
                         attempts.failed(found["message"])
@@ -217,19 +228,22 @@ class Gateway:
         method, body = ("DELETE", None) if value is None else ("PUT", _value(value))
         query = {"key": key, "sealed_for": readers, **self._receipt}
         # Without a condition, a repeated request could undo somebody else's later write.
-        present = None if given else self.get(key)
-        condition = given or _condition(present.etag if present else None)
+        condition, absent_at = self._condition_for(key, given)
         deadline = time.monotonic() + self._transport.patience_s
         while True:
-            response = self._transport.send(method, "entry", query, body, once=condition)
+            may_repeat = partial(self._was_not_deleted, key, None if value is None else absent_at)
+            response = self._transport.send(
+                method, "entry", query, body, headers=condition, may_repeat=may_repeat
+            )
             if response.status == 200:
                 return self._written(key, value, response)
             if response.was_uncertain:
                 # Under the caller's condition, an equal value may be a rival's, as with a counter.
                 if response.status == 412 and not given and (written := self._found(key, value)):
                     return written
+                last = "the key has changed since" if response.status == 412 else response.error()
                 raise OutcomeUnknownError(
-                    f"a response was lost, and since then {response.json['message']}"
+                    f"a response was lost, so this write may have run: {last}"
                 )
             if response.status != 412:
                 raise response.error()
@@ -237,16 +251,49 @@ class Gateway:
                 raise ChangedError("changed", response.json["message"])
             if time.monotonic() > deadline:
                 raise ChangedError("changed", "other writers keep changing this key")
-            condition = _condition(response.etag)
+            condition, absent_at = self._condition_for(key, None)
+
+    def _condition_for(
+        self, key: bytes, given: dict[str, str] | None
+    ) -> tuple[dict[str, str], int | None]:
+        """Return a write's condition, and for that of an absent key, a height before the write."""
+        if given and "If-Match" in given:
+            return given, None
+        # With this header the gateway sends no value, and need not decrypt it.
+        response = self._transport.send("GET", "entry", {"key": key}, headers=_condition(None))
+        if response.status != 304:
+            if response.json.get("error") != "unknown_key":
+                raise response.error()
+            return _condition(None), response.json["height"]
+        if given:
+            raise ChangedError("changed", "the key exists, so nothing was changed")
+        return _condition(response.etag), None
+
+    def _was_not_deleted(self, key: bytes, height: int | None) -> bool:
+        """Tell whether a put may be repeated. It would create its key again after a delete."""
+        if height is None:
+            return True
+        try:
+            history = self._transport.send("GET", "history", {"key": key, "limit": "1"}).result()
+        except GatewayError:
+            return False
+        match history:
+            case {"version": 0, "earlier": {"changes": [{"height": deleted}, *_]}}:
+                return bool(deleted <= height)
+            case {"version": 0, "earlier": dict(earlier)}:
+                return "reason" not in earlier and (earlier["pruned_below"] or 0) <= height
+            case _:
+                return True
 
     def _written(self, key: bytes, value: bytes | None, response: Response) -> Written:
         try:
-            receipt = self._receipt_of(response.json)
+            if receipt := self._receipt_of(response.json):
+                check_write(receipt, key, value, response.json["position"])
         except GatewayError as error:
             why = f"the write has run, but its receipt cannot be fetched: {error.message}"
             raise OutcomeUnknownError(why) from None
-        if receipt:
-            check_write(receipt, key, value, response.json["position"])
+        except NotProvenError as error:
+            raise NotProvenError(f"the write may have run, but {_UNPROVEN}{error}") from None
         return Written(response.json.get("etag"), receipt)
 
     def _found(self, key: bytes, value: bytes | None) -> Written | None:
@@ -289,6 +336,13 @@ class Gateway:
 
     def _open(self, value: Json, query: Query) -> Json:
         return self._transport.send("POST", "open", query, _json(value).encode()).result()
+
+
+def _refusal(result: Json, receipt: Receipt | None) -> RefusedError:
+    # The gateway's advice for a plain secret is for those who write the URL themselves.
+    advice = r"add wrap=([^&]*)&about=SUBJECT&sealed_for=ORGANIZATION to the URL"
+    message = re.sub(advice, r'give secret=Secret("\1", about=…, sealed_for=…)', result["message"])
+    return RefusedError(message, result.get("reason"), receipt)
 
 
 def _route(application: str, kind: str) -> str:

@@ -1,13 +1,22 @@
 """What the client takes and returns."""
 
+import json
 from collections.abc import Sequence
 from dataclasses import KW_ONLY, dataclass, field
+from decimal import Decimal
 from typing import Any
 
 from ..facts import ProvenRequest, ProvenValue
 
 type Json = Any
 """A value as `json.loads` returns it. Only the application knows its shape."""
+
+_DIGITS_MAX = 640
+
+
+def loads(text: str | bytes) -> Json:
+    """Parse JSON. An integer that is too long for `int`, as a partner may send, is a `Decimal`."""
+    return json.loads(text, parse_int=lambda it: int(it) if len(it) <= _DIGITS_MAX else Decimal(it))
 
 
 @dataclass(frozen=True)

@@ -1,11 +1,10 @@
 """Sends a request to the gateway until it gets a final response."""
 
-import json
 import logging
 import socket
 import ssl
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import override
 from urllib.parse import urlencode
@@ -15,7 +14,7 @@ from urllib3.connection import HTTPConnection
 from urllib3.exceptions import ConnectTimeoutError, HTTPError
 
 from .errors import GatewayError, OutcomeUnknownError, UnavailableError
-from .results import Json
+from .results import Json, loads
 
 type Query = Mapping[str, str | bytes | Sequence[str] | None]
 
@@ -93,8 +92,11 @@ class _UnixConnection(HTTPConnection):
 class Transport:
     """The connections to one gateway. Several threads may share them."""
 
-    def __init__(self, url: str, patience_s: float, tls: ssl.SSLContext | None) -> None:
-        """Check the URL. The first request connects."""
+    def __init__(
+        self, url: str, patience_s: float, tls: ssl.SSLContext | None, cluster: bytes | None
+    ) -> None:
+        """Check the URL. A gateway of another cluster than this one refuses each request."""
+        self._headers = {"Conclave-Cluster": cluster.hex()} if cluster else {}
         self._url, self.patience_s = url, patience_s
         options: dict[str, Json] = {
             "maxsize": _CONNECTIONS_KEPT,
@@ -127,13 +129,22 @@ class Transport:
         query: Query,
         body: bytes | None = None,
         *,
-        once: Mapping[str, str] | None = None,
+        headers: Mapping[str, str] | None = None,
+        may_repeat: Callable[[], bool] = lambda: True,
     ) -> Response:
-        """Send a request. One that changes something has the headers that make it run `once`."""
-        attempts, target, writes = Attempts(self.patience_s), self._target(path, query), bool(once)
+        """Send a request. A write has the `headers` that make it run once.
+
+        After an attempt that may have run, it goes on only if `may_repeat` says so.
+        """
+        attempts, target = Attempts(self.patience_s), self._target(path, query)
+        writes, headers = bool(headers) and method != "GET", {**self._headers, **(headers or {})}
         while True:
+            if attempts.may_have_run and not may_repeat():
+                raise OutcomeUnknownError(
+                    "a response was lost, and the key may have been deleted since"
+                )
             try:
-                raw = self._pool.urlopen(method, target, body, once, redirect=False)
+                raw = self._pool.urlopen(method, target, body, headers, redirect=False)
             except (HTTPError, OSError) as error:
                 was_sent = not isinstance(error, ConnectTimeoutError)
                 attempts.failed(self._words(error), may_have_run=writes and was_sent)
@@ -141,15 +152,17 @@ class Transport:
             if response := self._final(raw, attempts, writes=writes):
                 return response
 
-    def lines(self, path: str, query: Query, attempts: Attempts) -> Iterator[bytes | None]:
-        """Yield the whole lines of one response, and then None if that has ended as it should."""
+    def lines(self, path: str, query: Query, attempts: Attempts) -> Iterator[bytes]:
+        """Yield the whole lines of one response. A caller that reads them all has to try again."""
         try:
             target = self._target(path, query)
-            raw = self._pool.urlopen("GET", target, redirect=False, preload_content=False)
+            raw = self._pool.urlopen(
+                "GET", target, None, self._headers, redirect=False, preload_content=False
+            )
             try:
                 if raw.status == 200:
                     yield from (line for line in raw if line.endswith(b"\n"))
-                    yield None
+                    attempts.failed("the gateway has ended the stream of events")
                 elif response := self._final(raw, attempts, writes=False):
                     raise response.error()
             finally:
@@ -168,13 +181,13 @@ class Transport:
         self, raw: urllib3.BaseHTTPResponse, attempts: Attempts, *, writes: bool
     ) -> Response | None:
         try:
-            body = json.loads(raw.data)
+            body = loads(raw.data)
         except ValueError:
             body = None
         match raw.status, body:
             case (429 | 503 | 504, {"error": str(), "message": str(why)}):
                 attempts.failed(why, may_have_run=writes and raw.status == 504)
-            case (200, dict() | list()) | (_, {"error": str(), "message": str()}):
+            case (200, dict() | list()) | (304, _) | (_, {"error": str(), "message": str()}):
                 return Response(raw.status, body, raw.headers.get("etag"), attempts.may_have_run)
             case (status, _) if status == 429 or status >= 500:
                 # A proxy does not know whether the gateway behind it has got the request.

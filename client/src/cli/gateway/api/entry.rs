@@ -13,6 +13,7 @@ use conclave_client_lib::store::{
 };
 use conclave_client_lib::{CallFailure, Client, ClientError};
 use conclave_etcd::{OwnResponse, Route, WriteOutcome, position_text};
+use conclave_protocol::frames::page_wire::PageQuery;
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -96,25 +97,37 @@ impl Api {
     ) -> Result<OwnResponse, Problem> {
         let _turn = self.single.acquire().await;
         let stored = self.client.clone().with_envelopes();
-        let mut entries = stored.list(&Range::new(KeyRange::key(key))).await?.result.entries;
-        let protections = sealed_values::open_values(&self.client, &mut entries, |_| true).await?;
-        let Some((entry, protection)) = entries.pop().zip(protections.first().copied()) else {
-            return Err(ProblemKind::UnknownKey.because("this key does not exist"));
+        let query =
+            PageQuery { counts: false, ..PageQuery::first(&Range::new(KeyRange::key(key))) };
+        let mut paged =
+            stored.pages(query).next().await?.expect("even an empty range has one page");
+        let Some(found) = paged.page.entries.pop() else {
+            // With the height, a caller can later ask the history whether the key has existed since.
+            let (status, word) = ProblemKind::UnknownKey.parts();
+            let json = json!({"error": word, "message": "this key does not exist", "height": paged.tip.height.0});
+            return Ok(OwnResponse::new(status, json.to_string()));
         };
-        let hold = |compares: &[Compare]| compares.iter().all(|it| it.holds(Some(&entry)));
+        let mut entries = [found.entry];
+        let hold = |compares: &[Compare]| compares.iter().all(|it| it.holds(entries.first()));
         if !hold(&conditions.if_match) {
-            return Ok(changed(Some(&entry)));
+            return Ok(changed(entries.first()));
         }
+        let header = Some(tag_header(entries[0].mod_revision));
+        if !hold(&conditions.if_none_match) {
+            return Ok(OwnResponse {
+                header,
+                ..OwnResponse::new(StatusCode::NOT_MODIFIED, String::new())
+            });
+        }
+        let protection = sealed_values::open_values(&self.client, &mut entries, |_| true).await?[0];
+        let [entry] = entries;
         // A program must not take an envelope for the value.
         if protection == Protection::Unreadable {
             self.client.open(&entry.key, &entry.value).await?;
         }
-        let status =
-            if hold(&conditions.if_none_match) { StatusCode::OK } else { StatusCode::NOT_MODIFIED };
         let fields = json!({"etag": tag(entry.mod_revision), "version": entry.version});
         let object = sealed_values::object(&entry.key, Some(&entry.value), protection, fields);
-        let header = Some(tag_header(entry.mod_revision));
-        Ok(OwnResponse { header, ..OwnResponse::new(status, json!(object).to_string()) })
+        Ok(OwnResponse { header, ..OwnResponse::new(StatusCode::OK, json!(object).to_string()) })
     }
 
     async fn write(
@@ -244,7 +257,7 @@ fn value_in(body: &[u8]) -> Result<Vec<u8>, Problem> {
             .map_err(|_| ProblemKind::Malformed.because("value_base64 is not base64")),
         // Serde's error would repeat the value, which may be secret.
         Err(_) => Err(ProblemKind::Malformed.because(
-            r#"the body must be {"value": "TEXT"}, with a string also for a number or for JSON"#,
+            r#"the body must be {"value": "TEXT"}, with a string also for a number or for JSON; all else goes into the URL or a header"#,
         )),
     }
 }

@@ -25,7 +25,9 @@ const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
 impl Api {
     pub(super) async fn stream(&self, name: &str, head: &Parts) -> Result<EventStream, Problem> {
+        self.require_own_cluster(head)?;
         let mut query = Parameters::of(head.uri.query().unwrap_or_default());
+        let marks_end = query.flag("mark_end")?;
         let after = query.parsed("after", "the id of an event, or 0", |text| text.parse().ok())?;
         let last = query.number("last", 0..=u32::MAX)?;
         let follows = follows(&mut query)?;
@@ -51,7 +53,7 @@ impl Api {
                     .because(format!("the gateway serves {STREAMS_MAX} streams of events already"))
             })?;
             let events = open(&self.watching, name, after, last).await?;
-            Ok::<_, Problem>(Source { events, follows, opener, _permit: permit }.parts())
+            Ok::<_, Problem>(Source { events, follows, marks_end, opener, _permit: permit }.parts())
         };
         let parts = match opened.await {
             Err(problem)
@@ -89,6 +91,8 @@ fn asks_for_events(head: &Parts) -> bool {
 struct Source {
     events: Events,
     follows: bool,
+    /// Whether a listing ends with an event of its own. Behind a proxy of HTTP/1.0, a cut response looks complete.
+    marks_end: bool,
     /// The client that opens their secret fields, if the request wants that.
     opener: Option<Client>,
     _permit: OwnedSemaphorePermit,
@@ -98,10 +102,11 @@ impl Source {
     fn parts(self) -> EventStream {
         Box::pin(stream::unfold(Some(self), |source| async {
             let mut source = source?;
-            Some(match source.next_part().await.transpose()? {
-                Ok(part) => (part, Some(source)),
-                Err(problem) => (error_part(problem), None),
-            })
+            match source.next_part().await {
+                Ok(Some(part)) => Some((part, Some(source))),
+                Ok(None) => source.marks_end.then(|| ("event: end\ndata: {}\n\n".into(), None)),
+                Err(problem) => Some((error_part(problem), None)),
+            }
         }))
     }
 

@@ -20,6 +20,7 @@ use axum::http::{HeaderValue, StatusCode};
 use bytes::Bytes;
 use conclave_client_lib::Client;
 use conclave_client_lib::browse::HistoryCursor;
+use conclave_config::genesis::assemble::fingerprint;
 use conclave_etcd::{EventStream, OwnResponse, OwnRoutes, Route};
 use conclave_protocol::applications::RequestKind;
 use conclave_protocol::receipt::{Demand, RECEIPT_BYTES_MAX};
@@ -124,6 +125,7 @@ impl Api {
     }
 
     fn find(&self, segments: &[&str], head: &Parts) -> Result<Route<'_>, Problem> {
+        self.require_own_cluster(head)?;
         let mut query = Parameters::of(head.uri.query().unwrap_or_default());
         let route = match *segments {
             ["openapi.json"] => reading("openapi", |_| self.document()),
@@ -232,6 +234,18 @@ impl Api {
             }
         };
         query.finish().map(|()| route)
+    }
+
+    /// Refuses a request that names another cluster, whose caller would learn of its mistake only from the receipt.
+    fn require_own_cluster(&self, head: &Parts) -> Result<(), Problem> {
+        let own = self.client.cluster();
+        match head.headers.get("conclave-cluster") {
+            Some(named) if *named != own.to_string() => Err(ProblemKind::OtherCluster.because(format!(
+                "this gateway's cluster has the fingerprint {}, and the caller's genesis another; nothing was sent",
+                fingerprint(&own)
+            ))),
+            Some(_) | None => Ok(()),
+        }
     }
 
     fn demand(&self, query: &mut Parameters<'_>) -> Result<Demand, Problem> {

@@ -41,8 +41,28 @@ impl Key {
         Ok(())
     }
 
-    /// Writes the keys, and returns their files.
+    /// As [`Self::write`], and tells the user what follows from that.
     pub(super) async fn hand_out(&self, client: &Client) -> Result<Vec<String>, Failure> {
+        let (Self { out, public, .. }, files) = (self, self.write(client).await?);
+        let named = Vec::from_iter(files.iter().map(|it| shell_word(it))).join(" and ");
+        note(&format!(
+            "whoever has {named} reads all that is sealed for your organization; keep it as secret as a client's key"
+        ));
+        match self.settings()? {
+            None => note(&format!(
+                "{} is not a client's home, so no client has the key until you copy all these files into its home",
+                shell_word(out)
+            )),
+            Some(it) if public.is_empty() && it.public_prefixes.is_empty() => note(
+                "that home now withholds every value outside a seal; if it also writes public ones, run this again with --public PREFIX",
+            ),
+            Some(_) => {}
+        }
+        Ok(files.iter().map(|it| it.to_string_lossy().into_owned()).collect())
+    }
+
+    /// Writes the keys, and returns their files.
+    pub(super) async fn write(&self, client: &Client) -> Result<Vec<PathBuf>, Failure> {
         let Self { out, public, .. } = self;
         let settings = self.settings()?;
         let file = out.join(format!("{}N", encryption_keys::FILE_PREFIX));
@@ -62,21 +82,7 @@ impl Key {
                  cannot write there, have the sealing owner confirm the fingerprint, and run `conclave sealed accept`"
             ));
         }
-        let named = Vec::from_iter(files.iter().map(|it| shell_word(it))).join(" and ");
-        note(&format!(
-            "whoever has {named} reads all that is sealed for your organization; keep it as secret as a client's key"
-        ));
-        match settings {
-            None => note(&format!(
-                "{} is not a client's home, so no client has the key until you copy all these files into its home",
-                shell_word(out)
-            )),
-            Some(it) if public.is_empty() && it.public_prefixes.is_empty() => note(
-                "that home now withholds every value outside a seal; if it also writes public ones, run this again with --public PREFIX",
-            ),
-            Some(_) => {}
-        }
-        Ok(files.iter().map(|it| it.to_string_lossy().into_owned()).collect())
+        Ok(files)
     }
 
     /// The settings of the client; `None` if the directory is not its home.

@@ -66,16 +66,16 @@ impl Setup {
                 client.publish_key(&own).await.map_err(ask::explain)?;
             }
         }
-        if self.wait {
-            wait_for_founders(client).await?;
+        let (mut rows, mut failure) = self.seal_all(client, (name, organization)).await?;
+        let is_late = |row: &Row| matches!(row.state, State::Unpublished);
+        if self.wait && rows.iter().any(is_late) {
+            // Until the client has its key, it would send a plain value under a prefix that is still to be sealed.
+            self.key.write(client).await?;
         }
-        let (mut rows, mut failure) = (Vec::new(), None);
-        for (partner, key) in client.partner_keys().await.map_err(ask::explain)? {
-            let prefix = prefix_for(&partner, (name, organization));
-            let state = self.seal(client, &seals, (name, &partner), &prefix, key).await;
-            let state =
-                state.unwrap_or_else(|error| State::Failed(failure.insert(error).message.clone()));
-            rows.push(Row { partner, prefix, state });
+        while self.wait && rows.iter().any(is_late) {
+            let late = Vec::from_iter(rows.iter().filter(|it| is_late(it)).map(|it| &*it.partner));
+            wait_for_one_of(client, &late).await?;
+            (rows, failure) = self.seal_all(client, (name, organization)).await?;
         }
         // This comes last, so that the client trusts the new seals as this owner has signed them.
         let files = if self.dry_run { Vec::new() } else { self.key.hand_out(client).await? };
@@ -88,8 +88,30 @@ impl Setup {
             }
             print(table.render().as_bytes())?;
         }
+        if rows.iter().all(|row| matches!(row.state, State::NeedsFile)) {
+            note(
+                "if this owner is a founder's, `conclave genesis assemble --homes` with the founders' join files spares you the recipient files",
+            );
+        }
         let unsealed = |_| "a prefix could not be sealed; the table says why".to_owned();
         failure.map_or(Ok(()), |it| Err(it.map_message(unsealed)))
+    }
+
+    /// Seals for each partner, and returns the last failure too. One that fails does not keep the others from it.
+    async fn seal_all(
+        &self,
+        client: &Client,
+        own: (&str, &Organization),
+    ) -> Result<(Vec<Row>, Option<Failure>), Failure> {
+        let (seals, mut rows, mut failure) = (client.seals().await?, Vec::new(), None);
+        for (partner, key) in client.partner_keys().await.map_err(ask::explain)? {
+            let prefix = prefix_for(&partner, own);
+            let state = self.seal(client, &seals, (own.0, &partner), &prefix, key).await;
+            let state =
+                state.unwrap_or_else(|it| State::Failed(failure.insert(it).message.clone()));
+            rows.push(Row { partner, prefix, state });
+        }
+        Ok((rows, failure))
     }
 
     /// Seals the prefix for a partner, unless it is sealed. An existing seal keeps its recipients.
@@ -145,21 +167,22 @@ impl Row {
     }
 }
 
-async fn wait_for_founders(client: &Client) -> Result<(), Failure> {
-    let mut late = client.partner_keys().await.map_err(ask::explain)?;
-    late.retain(|_, key| matches!(key, PartnerKey::Unpublished));
-    while !late.is_empty() {
-        let (names, count) = (Vec::from_iter(late.keys().cloned()).join(", "), late.len());
-        note(&printable(&format!(
-            "waiting for {names} to run `sealed setup`; to go on without them, interrupt this, and leave out --wait"
-        )));
-        while late.len() == count {
-            tokio::time::sleep(RETRY_PAUSE).await;
-            let seals = client.seals().await?;
-            late.retain(|name, _| seals.newest_key(name).is_none());
+/// Waits until one of these founders has published its key, or was expelled.
+async fn wait_for_one_of(client: &Client, late: &[&str]) -> Result<(), Failure> {
+    note(&printable(&format!(
+        "waiting for {} to run `sealed setup`; your client can already trade with the others, and you can interrupt this",
+        late.join(", ")
+    )));
+    loop {
+        tokio::time::sleep(RETRY_PAUSE).await;
+        let (seals, members) = (client.seals().await?, ask::settings(client).await?.governance);
+        if late
+            .iter()
+            .any(|it| seals.newest_key(it).is_some() || !members.organizations.contains_key(*it))
+        {
+            return Ok(());
         }
     }
-    Ok(())
 }
 
 /// The owner's encryption key. It waits for a cluster that has only just started, and does not know its owners yet.
