@@ -22,7 +22,8 @@ type document struct {
 	}
 	Components struct{ Responses map[string]documentedResponse }
 
-	schemas *jsonschema.Compiler
+	schemas    *jsonschema.Compiler
+	operations int
 	// unseen has the operations that have not succeeded yet, and the causes of errors that have not occurred.
 	unseen map[string]bool
 }
@@ -37,11 +38,16 @@ func parseDocument(t *testing.T, text string) *document {
 	d := &document{schemas: jsonschema.NewCompiler(), unseen: map[string]bool{}}
 	require.NoError(t, json.Unmarshal([]byte(text), d))
 	// The document allows the fields of later releases. This release must send only those that it describes.
-	closed := strings.ReplaceAll(text, "\"additionalProperties\": true,\n", `"additionalProperties": false,`)
-	require.NoError(t, d.schemas.AddResource("urn:openapi", parseJSON(t, closed)))
-	for _, methods := range d.Paths {
+	require.NoError(t, d.schemas.AddResource("urn:openapi", closed(parseJSON(t, text))))
+	for route, methods := range d.Paths {
 		for _, operation := range methods {
-			d.unseen[operation.OperationID] = true
+			d.operations++
+			// An application's own routes are copies of the general ones, such as call_bank.
+			if strings.Contains(operation.OperationID, "_") {
+				delete(d.Paths, route)
+			} else {
+				d.unseen[operation.OperationID] = true
+			}
 		}
 	}
 	for _, response := range d.Components.Responses {
@@ -50,6 +56,24 @@ func parseDocument(t *testing.T, text string) *document {
 		}
 	}
 	return d
+}
+
+// closed forbids further fields in each object whose fields the document lists.
+func closed(node any) any {
+	switch node := node.(type) {
+	case map[string]any:
+		if node["additionalProperties"] == true && node["properties"] != nil {
+			node["additionalProperties"] = false
+		}
+		for _, child := range node {
+			closed(child)
+		}
+	case []any:
+		for _, child := range node {
+			closed(child)
+		}
+	}
+	return node
 }
 
 // check holds a response's status, content type and body against the document. It returns the body, and the cause of an error.
@@ -70,7 +94,7 @@ func (d *document) check(t *testing.T, response *http.Response) (body, cause str
 	}
 	contentType := response.Header.Get("Content-Type")
 	require.Contains(t, documented.Content, contentType)
-	if contentType != "text/event-stream" {
+	if contentType == "application/json" {
 		schema, err := d.schemas.Compile("urn:openapi" + pointer + "/content/" + escape(contentType) + "/schema")
 		require.NoError(t, err)
 		require.NoError(t, schema.Validate(parseJSON(t, body)), body)

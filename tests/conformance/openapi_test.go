@@ -34,13 +34,13 @@ func TestOpenapi(t *testing.T) {
 	cases := map[string]func(api){
 		"Schemathesis": api.schemathesis, "Calls": api.calls, "HistoryAndBlocks": api.historyAndBlocks, "BadInput": api.badInput,
 		"Suspended": api.suspended, "Busy": api.busy, "Pruned": api.pruned, "NoQuorum": api.noQuorum,
-		"Events": api.events, "SealedInputs": api.sealedInputs,
+		"Events": api.events, "SealedInputs": api.sealedInputs, "Entries": api.entries,
 	}
 	var impossible []string
 	if cluster.ToleratesLies() {
 		cases["ReceiptsAndProofs"], impossible = api.receiptsAndProofs, []string{"unsupported"}
 	} else {
-		cases["NoReceipts"], impossible = api.noReceipts, []string{"receipt", "proof", "verify", "endorse", "not_proven"}
+		cases["NoReceipts"], impossible = api.noReceipts, []string{"receipt", "proof", "verify", "endorse", "extract", "not_proven"}
 	}
 	var served *document
 	for _, name := range slices.Sorted(maps.Keys(cases)) {
@@ -81,7 +81,7 @@ func (a api) schemathesis() {
 	report := succeeds(a.T, run)
 	a.Log(report)
 	// It leaves out the route of the document itself.
-	require.Contains(a, report, fmt.Sprint("Tested: ", len(a.document.Paths)-1))
+	require.Contains(a, report, fmt.Sprint("Tested: ", a.document.operations-1))
 }
 
 func (a api) calls() {
@@ -101,6 +101,20 @@ func (a api) calls() {
 	require.Equal(a, "40", field(a.T, a.post(bankCall+"?dry_run=true", transfer, ""), "reply"))
 	a.post(bankCall+"?dry_run=true", overdraft, "refused")
 	require.Equal(a, "70", field(a.T, a.post(bankQuery, balance, ""), "reply"))
+}
+
+func (a api) entries() {
+	const entry = "/entry?key=price"
+	write := func(method, cause string, header ...string) {
+		body := map[string]string{"PUT": `{"value":"410"}`}[method]
+		a.expect(a.request(method, entry, strings.NewReader(body), header...), cause)
+	}
+	a.get(entry, "unknown_key")
+	write("PUT", "", "If-None-Match", "*")
+	write("PUT", "changed", "If-None-Match", "*")
+	require.Equal(a, "410", field(a.T, a.get(entry, ""), "value"))
+	a.get(entry, "other_cluster", "Conclave-Cluster", "00")
+	write("DELETE", "", "If-Match", "*")
 }
 
 func (a api) events() {
@@ -151,6 +165,7 @@ func (a api) historyAndBlocks() {
 }
 
 func (a api) receiptsAndProofs() {
+	a.get("/extract?prefix=bank/&at=now", "")
 	for _, response := range []string{
 		a.post(bankCall+"?receipt=true", transfer, ""),
 		a.post(bankCall+"?receipt=true", overdraft, "refused"),

@@ -50,6 +50,10 @@ func main() {
 	show("block", must(api.Block(ctx, change.Height).Execute()).TimestampMs == change.TimestampMs)
 	show("keys", must(api.Keys(ctx).Key(key).Execute()).Entries[0].GetValue())
 	show("changes", must(api.Changes(ctx).Key(key).Since(fmt.Sprint("block:", change.Height)).Execute()).Changes[0].Change)
+	show("putEntry", must(api.PutEntry(ctx).Key("price").IfNoneMatch("*").EntryValue(openapi.EntryValue{Value: openapi.PtrString("410")}).Execute()).GetVersion())
+	entry := must(api.GetEntry(ctx).Key("price").Execute())
+	show("getEntry", entry.GetValue())
+	show("deleteEntry", must(api.DeleteEntry(ctx).Key("price").IfMatch(entry.Etag).Execute()).GetDeleted())
 	if hasProofs != "true" {
 		return
 	}
@@ -59,4 +63,6 @@ func main() {
 	show("receipt", must(verify(receipt).Execute()).Proven)
 	show("endorse", must(verify(must(api.Endorse(ctx).RequestBody(receipt).Execute())).Signers("quorum").Execute()).Proven)
 	show("proof", must(verify(must(api.Proof(ctx).Key(key).Execute())).Execute()).GetValue())
+	extract, err := io.ReadAll(must(api.Extract(ctx).Key(key).At("now").Execute()))
+	show("extract", err == nil && len(extract) > 0)
 }

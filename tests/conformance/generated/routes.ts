@@ -25,12 +25,18 @@ async function main(api: DefaultApi, hasProofs: boolean) {
   show("block", (await api.block({ height })).timestampMs === timestampMs);
   show("keys", (await api.keys({ key })).entries[0].value);
   show("changes", (await api.changes({ key, since: `block:${height}` })).changes[0].change);
+  const { version } = await api.putEntry({ key: "price", ifNoneMatch: "*", entryValue: { value: "410" } });
+  show("putEntry", version);
+  const { etag, value } = await api.getEntry({ key: "price" });
+  show("getEntry", value);
+  show("deleteEntry", (await api.deleteEntry({ key: "price", ifMatch: etag })).deleted);
   if (!hasProofs) return;
   show("verify", (await api.verify({ requestBody: paid.receipt! })).organization);
   const requestBody = await api.receipt({ height, index });
   show("receipt", (await api.verify({ requestBody })).proven);
   show("endorse", (await api.verify({ requestBody: await api.endorse({ requestBody }), signers: "quorum" })).proven);
   show("proof", (await api.verify({ requestBody: await api.proof({ key }) })).value);
+  show("extract", (await api.extract({ key, at: "now" })).size > 0);
 }
 
 main(new DefaultApi(new Configuration({ basePath: process.argv[2] })), process.argv[3] === "true");

@@ -36,7 +36,7 @@ struct Conditions {
 /// The body of a put.
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum NewValue {
+enum EntryValue {
     Value(String),
     ValueBase64(String),
 }
@@ -251,8 +251,8 @@ fn changed(present: Option<&Entry>) -> OwnResponse {
 
 fn value_in(body: &[u8]) -> Result<Vec<u8>, Problem> {
     match serde_json::from_str(&json_in(body)?) {
-        Ok(NewValue::Value(text)) => Ok(text.into_bytes()),
-        Ok(NewValue::ValueBase64(text)) => BASE64
+        Ok(EntryValue::Value(text)) => Ok(text.into_bytes()),
+        Ok(EntryValue::ValueBase64(text)) => BASE64
             .decode(text.as_bytes())
             .map_err(|_| ProblemKind::Malformed.because("value_base64 is not base64")),
         // Serde's error would repeat the value, which may be secret.
