@@ -38,7 +38,8 @@ def prefix(cluster: bytes, kind: Kind, epoch: int = 0) -> bytes:
 
 def verifies(key: bytes, message: bytes, signature: bytes) -> bool:
     """Tell whether a key of 32 bytes made this signature of 64 bytes."""
-    if not is_strong_point(key) or not is_strong_point(signature[:32]):
+    # OpenSSL refuses a point that is not on the curve, and far sooner than Python could.
+    if _strong_y(key) is None or _strong_y(signature[:32]) is None:
         return False
     if int.from_bytes(signature[32:], "little") >= _L:
         return False
@@ -51,8 +52,14 @@ def verifies(key: bytes, message: bytes, signature: bytes) -> bool:
 
 def is_strong_point(encoded: bytes) -> bool:
     """Tell whether 32 bytes are the canonical encoding of a point that is not of small order."""
-    y = int.from_bytes(encoded, "little") % 2**255
-    if y >= _P or y in _SMALL_ORDER_Y:
+    y = _strong_y(encoded)
+    if y is None:
         return False
     # An x exists if (y^2 - 1) / (d y^2 + 1) is a square. Then their product is one too.
     return pow((y * y - 1) * (_D * y * y + 1), (_P - 1) // 2, _P) == 1
+
+
+def _strong_y(encoded: bytes) -> int | None:
+    """Return the coordinate y, unless it is not canonical or is that of a point of small order."""
+    y = int.from_bytes(encoded, "little") % 2**255
+    return None if y >= _P or y in _SMALL_ORDER_Y else y

@@ -33,12 +33,12 @@ struct Conditions {
     if_none_match: Vec<Compare>,
 }
 
-/// The body of a put.
+/// The body of a put. Generated clients may send the other field as null.
 #[derive(Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum EntryValue {
-    Value(String),
-    ValueBase64(String),
+#[serde(deny_unknown_fields)]
+struct EntryValue {
+    value: Option<String>,
+    value_base64: Option<String>,
 }
 
 /// The body of the response to a write.
@@ -251,12 +251,12 @@ fn changed(present: Option<&Entry>) -> OwnResponse {
 
 fn value_in(body: &[u8]) -> Result<Vec<u8>, Problem> {
     match serde_json::from_str(&json_in(body)?) {
-        Ok(EntryValue::Value(text)) => Ok(text.into_bytes()),
-        Ok(EntryValue::ValueBase64(text)) => BASE64
+        Ok(EntryValue { value: Some(text), value_base64: None }) => Ok(text.into_bytes()),
+        Ok(EntryValue { value: None, value_base64: Some(text) }) => BASE64
             .decode(text.as_bytes())
             .map_err(|_| ProblemKind::Malformed.because("value_base64 is not base64")),
         // Serde's error would repeat the value, which may be secret.
-        Err(_) => Err(ProblemKind::Malformed.because(
+        Ok(_) | Err(_) => Err(ProblemKind::Malformed.because(
             r#"the body must be {"value": "TEXT"}, with a string also for a number or for JSON; all else goes into the URL or a header"#,
         )),
     }
