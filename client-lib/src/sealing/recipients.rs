@@ -16,7 +16,7 @@ use crate::client::Client;
 use crate::error::ClientError;
 use crate::governance::{GovernError, needs_version};
 
-/// What an owner's home knows of a partner's encryption key.
+/// A partner's encryption key, or the reason why an owner's home trusts none.
 #[derive(Clone, Debug)]
 pub enum PartnerKey {
     /// An owner that the home knows has signed this one.
@@ -56,7 +56,7 @@ impl Client {
         require_done(self.order_extended(&publish, Instant::now()).await?.1)
     }
 
-    /// What this home knows of the key of each other organization.
+    /// Looks up the encryption key of each other organization.
     ///
     /// # Errors
     /// As [`Self::recipient`].

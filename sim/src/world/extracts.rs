@@ -133,7 +133,7 @@ impl Extract {
         Ok(all)
     }
 
-    /// What whoever passes the file on could make of it.
+    /// Returns the altered copies that somebody who passes the file on could make.
     fn forgeries(&self) -> Vec<(&'static str, Self)> {
         let mut all = Vec::new();
         let mut forge = |what, is_possible: bool, change: &dyn Fn(&mut Self)| {

@@ -15,7 +15,7 @@ trait Content: FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static {}
 
 impl<T: FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static> Content for T {}
 
-/// What an option such as `--out` names.
+/// The destination of an option such as `--out`.
 pub(crate) struct OutputFile {
     path: PathBuf,
     /// The file to create or replace; `None` for a stream.

@@ -21,7 +21,7 @@ use crate::cli::common::disclosing::Labels;
 use crate::cli::common::{require_proofs, run_blocking};
 use crate::cli::output::Failure;
 
-/// What an extract has to prove.
+/// A request for an extract: its keys, its date or period, its signers, and the values to disclose.
 pub(crate) struct ExtractRequest {
     /// The key, or the prefix.
     pub(crate) key: Vec<u8>,

@@ -44,7 +44,7 @@ pub enum Query {
 pub struct SignedQuery {
     /// The digest of the voters that the client takes for the present ones.
     pub voters: Digest,
-    /// What the extract is about.
+    /// The keys and blocks that the extract covers.
     pub scope: Scope,
     /// Where the page begins; `None` for the first one.
     pub start: Option<Cursor>,

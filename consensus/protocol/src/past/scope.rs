@@ -1,4 +1,4 @@
-//! What an extract is about, and what a voter signs for each of its pages.
+//! The keys and blocks that an extract covers, and the statement that a voter signs for each page.
 
 use super::{ChangePlace, Cursor, Page, Selection};
 use crate::kind;

@@ -83,7 +83,7 @@ class Gateway:
         if_match: str | None = None,
         if_absent: bool = False,
     ) -> Written:
-        """Set a key, at most once however often the request is repeated.
+        """Set a key, under a condition that makes the request safe to repeat.
 
         Args:
             key: The key.

@@ -33,7 +33,7 @@ pub const FORMAT: &[u8] = b"conclave extract, version 1\n";
 /// The first bytes of every version.
 pub const FORMAT_PREFIX: &[u8] = b"conclave extract,";
 
-/// What all pages have in common.
+/// The fields that all pages of an extract share.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Head {
     /// The cluster id.
