@@ -71,6 +71,8 @@ pub const MARKS: &[Mark] = &[
     required("a reading of the past gives the state", "Proofs"),
     required("a reading of the past has an expiry", "Proofs"),
     required("a replica lacks the blocks for a reading of the past", "Proofs"),
+    required("an extract is verified", "Proofs"),
+    required("a client fixes the end of an extract's page", "Proofs"),
     required("f+1 earlier members attest a forged block", "Proofs"),
     required("former members sign outside their epoch", "Proofs"),
     required("a past revision is read", "Coordination"),
