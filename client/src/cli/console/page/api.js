@@ -46,6 +46,18 @@ export function listen(path, on, onLink) {
   };
 }
 
+/**
+ * Returns a function that awaits a reply and passes it to `done`, or its error's sentence to `failed`, unless the
+ * function was called again in the meantime.
+ */
+export function newestOnly() {
+  let calls = 0;
+  return (reply, done, failed) => {
+    const call = ++calls;
+    return reply.then(it => call === calls && done(it), error => call === calls && failed(error.message));
+  };
+}
+
 /** The first line of an error's text, as a sentence. */
 function sentence(text) {
   const line = text.trim().split("\n")[0].replace(/[.:]$/, "");

@@ -1,13 +1,12 @@
 // The card that sends a call or a query to an application, and shows the reply or the refusal with its receipt.
 
-import { call } from "./api.js";
+import { call, newestOnly } from "./api.js";
 import { callsOf } from "./applications-calls.js";
 import { openingsPart } from "./applications-openings.js";
 import { described, failed, subject, unknown, waiting } from "./applications-outcomes.js";
 import { secretsPart } from "./applications-secrets.js";
 import { fill, foreign, h, redraw } from "./dom.js";
 import { card } from "./frame.js";
-import { newestOnly } from "./ledger-parts.js";
 import { cut } from "./words.js";
 
 const NO_FORMS = { calls: { samples: [], secrets: [] }, queries: { samples: [], secrets: [] }, signer: undefined, seals: [] };

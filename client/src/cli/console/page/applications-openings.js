@@ -1,8 +1,7 @@
 // The part of the form that makes an `Opening` from an envelope which the user chooses.
 
-import { call } from "./api.js";
+import { call, newestOnly } from "./api.js";
 import { fill, foreign, h } from "./dom.js";
-import { newestOnly } from "./ledger-parts.js";
 
 /** An opening within an input, also the sample of one. */
 const OPENING = /\{\s*"blinding"\s*:\s*"[^"]*"\s*,\s*"value"\s*:\s*"(?:[^"\\]|\\.)*"\s*\}/;

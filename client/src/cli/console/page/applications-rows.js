@@ -1,9 +1,9 @@
 // The card with the rows of an application's tables, now or at a date, and their export for a spreadsheet or an auditor.
 
-import { call } from "./api.js";
+import { call, newestOnly } from "./api.js";
 import { download, fill, foreign, h, icon } from "./dom.js";
 import { card } from "./frame.js";
-import { author, keyAddress, moment, newestOnly } from "./ledger-parts.js";
+import { author, keyAddress, moment } from "./ledger-parts.js";
 import { capital, counted, hash, number } from "./words.js";
 
 /** The pause in typing after which a filter takes effect. */

@@ -2,14 +2,13 @@
 //
 // The address `#applications/NAME` chooses an application, and `#applications/NAME/rows` shows its rows.
 
-import { call } from "./api.js";
+import { call, newestOnly } from "./api.js";
 import { eventItems } from "./applications-events.js";
 import { formCard } from "./applications-form.js";
 import { rowsCard } from "./applications-rows.js";
 import { versions } from "./applications-versions.js";
 import { foreign, h, redraw } from "./dom.js";
 import { card, legend, verdict } from "./frame.js";
-import { newestOnly } from "./ledger-parts.js";
 import { cut, spelled } from "./words.js";
 
 export const applications = { id: "applications", title: "Applications", create };

@@ -1,9 +1,9 @@
 // The card with one block: its hashes, the signatures that decided it, and its transactions.
 
-import { call } from "./api.js";
+import { call, newestOnly } from "./api.js";
 import { fill, foreign, h, icon } from "./dom.js";
 import { mark } from "./frame.js";
-import { author, keyAddress, moment, newestOnly, openAccount, suspects } from "./ledger-parts.js";
+import { author, keyAddress, moment, openAccount, suspects } from "./ledger-parts.js";
 import { capital, counted, hash, number, spelled } from "./words.js";
 
 /** The transactions in one reply of the server. */

@@ -41,15 +41,3 @@ export const suspects = caught => caught.map(it => h("p.caught", { role: "alert"
 
 /** A name for a saved file, from the id of a key. */
 export const fileName = (id, end) => `${id.replace(/(%..|\W)+/g, "-").replace(/^-|-$/g, "").slice(0, 60) || "key"}-${end}.json`;
-
-/**
- * Returns a function that awaits a reply and passes it to `done`, or its error's sentence to `failed`, unless the
- * function was called again in the meantime.
- */
-export function newestOnly() {
-  let calls = 0;
-  return (reply, done, failed) => {
-    const call = ++calls;
-    return reply.then(it => call === calls && done(it), error => call === calls && failed(error.message));
-  };
-}

@@ -1,9 +1,9 @@
 // The place to drop a receipt. The console's server checks it with the genesis alone.
 
-import { call } from "./api.js";
+import { call, newestOnly } from "./api.js";
 import { download, fill, foreign, h, icon } from "./dom.js";
 import { card } from "./frame.js";
-import { author, clock, day, newestOnly, openAccount } from "./ledger-parts.js";
+import { author, clock, day, openAccount } from "./ledger-parts.js";
 import { capital, counted, cut, number } from "./words.js";
 
 /** The server refuses a longer file too, but only after the browser has sent it. */

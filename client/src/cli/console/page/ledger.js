@@ -3,13 +3,13 @@
 // Its addresses are `#ledger/key/ID` and `#ledger/block/HEIGHT`. Reading a history adds a block to the ledger, so it is
 // read only when the user asks for it, and never again by itself. The tree follows changes by a watch.
 
-import { call, listen } from "./api.js";
+import { call, listen, newestOnly } from "./api.js";
 import { download, h, icon } from "./dom.js";
 import { legend, openDialog, verdict } from "./frame.js";
 import { blockCard } from "./ledger-block.js";
 import { historyCard, historyVerdict } from "./ledger-history.js";
 import { keyTree } from "./ledger-keys.js";
-import { blockAddress, fileName, newestOnly } from "./ledger-parts.js";
+import { blockAddress, fileName } from "./ledger-parts.js";
 import { receiptCard } from "./ledger-receipt.js";
 
 export const ledger = { id: "ledger", title: "Ledger", create };
