@@ -44,6 +44,13 @@ impl Failure {
         Self { message: reword(self.message), ..self }
     }
 
+    /// The same refusal with a second line, which names the option that accepts its risk. The console has no options, and
+    /// shows only the first line.
+    #[must_use]
+    pub fn unless(self, option: &str) -> Self {
+        self.map_message(|message| format!("{message}\nto accept this risk, add {option}"))
+    }
+
     /// A failure because of invalid input.
     pub fn invalid(message: impl Into<String>) -> Self {
         Self::new(ExitCode::InvalidInput, message)

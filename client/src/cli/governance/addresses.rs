@@ -38,7 +38,7 @@ pub(super) async fn check(
     }
     let resolved = look_ups.join_all().await.into_iter().collect();
     judge(&present, next, &resolved)
-        .map_err(|why| Failure::invalid(format!("{why}; correct it, or add --force")))
+        .map_err(|why| Failure::invalid(format!("{why}; correct it")).unless("--force"))
 }
 
 /// The replicas whose changes wait to be ordered, with their next addresses.

@@ -45,7 +45,7 @@ pub(super) async fn warn_of_open(client: &Client, overview: &Overview) {
 }
 
 /// Names the open upgrades that would undo a configuration.
-pub(super) fn of_configuration(overview: &Overview, motion: &ListedMotion) -> Vec<String> {
+pub(in crate::cli) fn of_configuration(overview: &Overview, motion: &ListedMotion) -> Vec<String> {
     let Some(extended::Motion::Configure { application, setup }) = motion.decode() else {
         return Vec::new();
     };

@@ -28,7 +28,7 @@ pub(super) fn next_voters(overview: &Overview, motion: &Motion) -> Option<Vec<Me
 }
 
 /// The replica that this motion removes or replaces.
-pub(super) fn leaver(motion: &Motion) -> Option<ReplicaId> {
+pub(in crate::cli) fn leaver(motion: &Motion) -> Option<ReplicaId> {
     match motion {
         Motion::AddReplica { seating: Seating::Replacing(replica), .. }
         | Motion::AddOrganization { seating: Seating::Replacing(replica), .. }

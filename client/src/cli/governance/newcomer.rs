@@ -28,9 +28,10 @@ pub(super) async fn check_keys(
             return Ok(Some(format!("{why}; {check}")));
         }
         let advice = format!(
-            "have {name} start it and run `conclave-node consent --owner` with this file, or {check}, and add --force"
+            "have {name} start it and run `conclave-node consent --owner` with this file, or {check}"
         );
-        Err(Failure::new(ExitCode::Refused, format!("{why}, so no vote was cast; {advice}")))
+        Err(Failure::new(ExitCode::Refused, format!("{why}, so no vote was cast; {advice}"))
+            .unless("--force"))
     };
     let named = match client.introduction_of(member, SILENCE.min(client.timeout())).await {
         Ok(named) => named,
@@ -52,8 +53,6 @@ pub(super) async fn check_keys(
     if force {
         return Ok(Some(finding));
     }
-    let advice = format!(
-        "ask {name}, which names its keys with `conclave-node consent --owner`, or add --force"
-    );
-    Err(Failure::new(ExitCode::Refused, format!("{finding}; {advice}")))
+    let advice = format!("ask {name}, which names its keys with `conclave-node consent --owner`");
+    Err(Failure::new(ExitCode::Refused, format!("{finding}; {advice}")).unless("--force"))
 }

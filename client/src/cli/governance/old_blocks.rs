@@ -59,9 +59,9 @@ pub(super) async fn check(
             Some(Risk::Certain(height)) if !is_accused => {
                 let message = format!(
                     "{apart}only replica {leaver} has block {height}, so old blocks would leave the cluster with it; add its \
-                     successor first, and wait until `conclave doctor` no longer says that it lacks blocks, or add --force"
+                     successor first, and wait until `conclave doctor` no longer says that it lacks blocks"
                 );
-                return Err(Failure::new(ExitCode::Interrupted, message));
+                return Err(Failure::new(ExitCode::Interrupted, message).unless("--force"));
             }
             Some(Risk::Certain(height) | Risk::Possible(height)) => {
                 return Ok(Some(format!(

@@ -49,12 +49,13 @@ pub(super) fn refuse_cut_word(overview: &Overview, motion: &Motion) -> Result<()
             overlaps(overview, motion, prefix).find(|(_, it)| is_letter(it.get(prefix.len())))
         {
             return Err(Failure::invalid(format!(
-                "the prefix {} covers {}, so {} could overwrite the keys of {}; end it with /, or add --force",
+                "the prefix {} covers {}, so {} could overwrite the keys of {}; end it with /",
                 quoted(prefix),
                 quoted(theirs),
                 shown(name, 80),
                 shown(other, 80),
-            )));
+            ))
+            .unless("--force"));
         }
     }
     Ok(())
@@ -66,9 +67,10 @@ pub(super) fn refuse_overlap(overview: &Overview, motion: &Motion) -> Result<(),
         return Ok(());
     };
     overlaps(overview, motion, prefix).next().map_or(Ok(()), |(other, theirs)| {
-let (prefix, theirs, other) = (quoted(prefix), quoted(theirs), shown(other, 80));
-Err(Failure::invalid(format!("the newcomer's prefix {prefix} overlaps {theirs} of {other}; ask for a join file with another, or add --force")))
-})
+        let (prefix, theirs, other) = (quoted(prefix), quoted(theirs), shown(other, 80));
+        let why = format!("the newcomer's prefix {prefix} overlaps {theirs} of {other}");
+        Err(Failure::invalid(format!("{why}; ask for a join file with another")).unless("--force"))
+    })
 }
 
 /// Warns of a prefix that was probably meant as a pattern, or copied with a space.

@@ -39,7 +39,7 @@ pub(super) async fn require(
         match obstacle(&rows, client.genesis().faults().of(rows.len())) {
             None => return Ok(rows),
             Some(why) if Instant::now() >= deadline => {
-                return Err(Failure::new(ExitCode::Interrupted, format!("{why}, or add --force")));
+                return Err(Failure::new(ExitCode::Interrupted, why).unless("--force"));
             }
             Some(_) => sleep(PAUSE).await,
         }

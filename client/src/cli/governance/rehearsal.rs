@@ -111,8 +111,8 @@ async fn run(
         };
         let Findings { erased, warnings } = TableTrial { rows: &written, module: &try_tables }.run().map_err(|why| {
             let why = printable(&why);
-            let advice = if why.contains("missing field") { "give a new field #[serde(default)], or " } else { "" };
-            Failure::new(ExitCode::Refused, format!("no vote was cast, since the module would fail on the stored rows: {why} ({advice}add --force if later calls migrate them)"))
+            let advice = if why.contains("missing field") { "; give a new field #[serde(default)]" } else { "" };
+            Failure::new(ExitCode::Refused, format!("no vote was cast, since the module would fail on the stored rows: {why}{advice}")).unless("--force")
         })?;
         let warnings = warnings.iter().map(|it| printable(it)).chain(check(&module, &written, environment));
         let findings = Findings { erased: erased.as_deref().map(printable), warnings: warnings.collect() };

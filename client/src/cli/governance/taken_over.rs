@@ -30,7 +30,7 @@ const VALUE_SHOWN_MAX: usize = 100;
 const BLOCKS_MAX: usize = 1000;
 
 const REPEATED_SETUP: &str = "no vote was cast: this setup changes rows each time it runs, so on recovered rows it would repeat what it \
-    did in the old cluster, such as issuing money; propose a setup that adds nothing, or add --force";
+    did in the old cluster, such as issuing money; propose a setup that adds nothing";
 
 /// Keys, with the start of their values.
 type Rows = BTreeMap<Vec<u8>, String>;
@@ -102,7 +102,7 @@ impl RowReader {
             || sources.contains_key(&ValueAuthor::Unknown)
         {
             if *is_cumulative {
-                return Err(Failure::new(ExitCode::Refused, REPEATED_SETUP));
+                return Err(Failure::new(ExitCode::Refused, REPEATED_SETUP).unless("--force"));
             }
             warn(
                 "the setup must not add anything that recovered rows already have, such as opening balances",

@@ -158,11 +158,8 @@ async fn check(
         warnings.extend(found.warnings.into_iter().filter(|_| !force));
     }
     if !field_changes && !changes.is_empty() {
-        let why = format!(
-            "no vote was cast, since {}; add --accept-field-changes if you mean that",
-            changes.join(", and ")
-        );
-        return Err(Failure::new(ExitCode::Refused, why));
+        let why = format!("no vote was cast, since {}", changes.join(", and "));
+        return Err(Failure::new(ExitCode::Refused, why).unless("--accept-field-changes"));
     }
     warnings.extend(changes);
     Ok(warnings)
@@ -176,10 +173,7 @@ async fn refuse_risks(
     is_accused: bool,
 ) -> Result<Vec<String>, Failure> {
     if let Some(risk) = repeated::second_recovery(overview, motion) {
-        return Err(Failure::new(
-            ExitCode::Refused,
-            format!("{risk}; add --force if you mean that"),
-        ));
+        return Err(Failure::new(ExitCode::Refused, risk).unless("--force"));
     }
     prefixes::refuse_overlap(overview, motion)?;
     prefixes::refuse_cut_word(overview, motion)?;
