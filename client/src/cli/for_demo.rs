@@ -19,6 +19,7 @@ pub use super::cluster::process::{Process, log_to};
 pub use super::cluster::proxy::listen_on;
 pub use super::cluster::writers::Writers;
 pub use super::cluster::{Cluster, Shape};
+pub use super::common::run_blocking;
 pub use super::console::Page;
 pub use super::console::demonstration::{
     Act, Ask, Board, Contender, Deceit, Demonstration, DemonstrationStep, Exhibit, Figure, Harm,

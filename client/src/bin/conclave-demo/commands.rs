@@ -1,6 +1,6 @@
 //! Runs the commands that the story's organizations would type.
 
-use conclave_client::cli::for_demo::run_node;
+use conclave_client::cli::for_demo::{run_blocking, run_node};
 use conclave_client::cli::output::Failure;
 use conclave_config::ExitCode;
 use std::path::Path;
@@ -74,10 +74,8 @@ pub(super) fn owner(id: usize) -> String {
 pub(super) async fn run(program: &Path, arguments: &[&str]) -> Result<Output, Failure> {
     let program = program.to_path_buf();
     let arguments: Vec<String> = arguments.iter().map(|&argument| argument.to_owned()).collect();
-    let running = tokio::task::spawn_blocking(move || {
-        run_node(&program, &arguments.iter().map(String::as_str).collect::<Vec<_>>())
-    });
-    running.await.map_err(|error| wrong(error.to_string()))?
+    run_blocking(move || run_node(&program, &Vec::from_iter(arguments.iter().map(String::as_str))))
+        .await
 }
 
 pub(super) fn succeeded(output: Output) -> Result<String, Failure> {

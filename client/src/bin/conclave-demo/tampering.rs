@@ -1,6 +1,6 @@
 //! Changes a stored block, as an administrator or a failing disk would, and lets `ledger verify` find it.
 
-use conclave_client::cli::for_demo::{Cluster, TRAITOR, find_program, run_node};
+use conclave_client::cli::for_demo::{Cluster, TRAITOR, find_program, run_blocking};
 use conclave_client::cli::output::Failure;
 use conclave_protocol::kv::Transaction;
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
@@ -36,7 +36,7 @@ impl Story {
         self.stage.say(&format!(
             "block {height} now says {FORGED}, and the database's checksums are valid"
         ))?;
-        let (ok, said) = verify(&cluster.binary, &home)?;
+        let (ok, said) = verify(&cluster.binary, &home).await?;
         if ok || !said.starts_with(&format!("block {height}:")) {
             return Err(wrong(format!("block {height} was altered, and verifying found: {said}")));
         }
@@ -65,9 +65,10 @@ impl Story {
         let committed = cluster.clients[3].transact(&marked).await?;
         let height = committed.height.0;
         let home = self.stop_and_verify(cluster, victim, height).await?;
-        let flipped = Flip::find(&cluster.nodes[victim].data().join("ledger"), &mark)?;
+        let ledger = cluster.nodes[victim].data().join("ledger");
+        let flipped = run_blocking(move || Flip::find(&ledger, &mark)).await?;
         flipped.flip()?;
-        let (ok, said) = verify(&cluster.binary, &home)?;
+        let (ok, said) = verify(&cluster.binary, &home).await?;
         flipped.flip()?;
         if ok || !said.starts_with(&format!("block {height}:")) {
             return Err(wrong(format!("block {height} was damaged, and verifying found: {said}")));
@@ -94,7 +95,7 @@ impl Story {
         cluster.nodes[victim].stop().await?;
         let home = cluster.nodes[victim].home.clone();
         self.stage.waiting("checking the whole ledger, block by block");
-        let (ok, said) = verify(&cluster.binary, &home)?;
+        let (ok, said) = verify(&cluster.binary, &home).await?;
         if !ok {
             return Err(wrong(format!("the sound ledger does not verify: {said}")));
         }
@@ -104,9 +105,9 @@ impl Story {
 }
 
 /// Runs `ledger verify`; returns whether the ledger is sound, and the result in one line.
-fn verify(binary: &Path, home: &Path) -> Result<(bool, String), Failure> {
+async fn verify(binary: &Path, home: &Path) -> Result<(bool, String), Failure> {
     let output =
-        run_node(binary, &["ledger", "verify", "-w", "json", "--home", &home.to_string_lossy()])?;
+        run(binary, &["ledger", "verify", "-w", "json", "--home", &home.to_string_lossy()]).await?;
     let json: serde_json::Value = serde_json::from_slice(&output.stdout).map_err(|_| {
         wrong(format!("ledger verify: {}", String::from_utf8_lossy(&output.stderr).trim()))
     })?;

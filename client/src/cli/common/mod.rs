@@ -283,7 +283,7 @@ pub(super) fn uncaught(error: std::io::Error) -> Failure {
 
 /// Runs work that may block for long, such as opening a named pipe, on a thread of its own. On the thread of the
 /// command it would keep interrupts from being noticed.
-pub(super) async fn run_blocking<T: Send + 'static>(
+pub async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Failure> {
     let done = tokio::task::spawn_blocking(work).await;
