@@ -123,7 +123,7 @@ fn replay(replicas: u16) -> Value {
         ]
     });
     let voted_us: BTreeMap<u16, u16> = voting().map(|id| (id, 6_000 + 20 * id)).collect();
-    json!({ "kind": "block", "height": 7, "primary": 0, "arrows": arrows.collect::<Vec<_>>(), "voted_us": voted_us })
+    json!({ "kind": "block", "height": 7, "primary": 0, "arrows": arrows.collect::<Vec<_>>(), "voted_us": voted_us, "cluster": picture(replicas, 7) })
 }
 
 /// Makes up five blocks, each signed by a quorum.

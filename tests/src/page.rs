@@ -1,5 +1,6 @@
 //! A page that `conclave` serves to this machine's browser.
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
@@ -20,11 +21,17 @@ pub struct Page {
 impl Drop for Page {
     fn drop(&mut self) {
         // On SIGTERM `conclave` ends in order, and with it the replicas of a demonstration.
-        let id = i32::try_from(self.process.id()).ok().and_then(rustix::process::Pid::from_raw);
-        if let Some(id) = id {
-            let _ = rustix::process::kill_process(id, rustix::process::Signal::TERM);
-        }
+        self.signal(Signal::TERM);
         let _ = self.process.wait();
+    }
+}
+
+/// A page whose server is frozen until this is dropped.
+pub struct Frozen<'a>(&'a Page);
+
+impl Drop for Frozen<'_> {
+    fn drop(&mut self) {
+        self.0.signal(Signal::CONT);
     }
 }
 
@@ -36,11 +43,19 @@ impl Page {
     #[must_use]
     pub fn of(arguments: &[&str], home: Option<&std::path::Path>) -> Self {
         let mut command = Command::new(binaries::conclave());
-        command.args(arguments).stdout(Stdio::piped());
         if let Some(home) = home {
             command.env("CONCLAVE_HOME", home);
         }
-        let mut process = command.spawn().expect("our own program");
+        Self::run(command.args(arguments))
+    }
+
+    /// Runs any command that prints its page's address.
+    ///
+    /// # Panics
+    /// If it ends without one.
+    #[must_use]
+    pub fn run(command: &mut Command) -> Self {
+        let mut process = command.stdout(Stdio::piped()).spawn().expect("our own program");
         let mut output = BufReader::new(process.stdout.take().expect("it is piped"));
         let mut said = String::new();
         let address = loop {
@@ -54,6 +69,18 @@ impl Page {
         std::thread::spawn(move || std::io::copy(&mut output, &mut std::io::sink()));
         let (host, path) = address.split_once('/').expect("a path");
         Self { process, host: host.to_owned(), path: format!("/{path}") }
+    }
+
+    /// Freezes the server. Its connections stay open.
+    #[must_use]
+    pub fn freeze(&self) -> Frozen<'_> {
+        self.signal(Signal::STOP);
+        Frozen(self)
+    }
+
+    fn signal(&self, signal: Signal) {
+        // This fails only if the process has ended.
+        let _ = kill_process(Pid::from_child(&self.process), signal);
     }
 
     /// The address that a user opens.

@@ -113,6 +113,11 @@ fn the_replay_moves_on_to_newer_blocks() {
         let height =
             &cluster.conclave(0, &["put", key, "v", "-w", "json"]).succeeds().json()["height"];
         browser.until_text(".replay .head", &format!("slow motion\nblock {height}\n"));
+        // The axis, the drawing's label and the slider each give the time that this block took.
+        let times = "[document.querySelector('.ticks > :last-child').textContent, document.querySelector('.replay svg[role=img]').ariaLabel,
+            document.querySelector('.scrub input').ariaValueText].map(it => it.match(/[\\d.,]+ ms/)[0])";
+        let times = browser.value(times);
+        assert!(times[0] == times[1] && times[1] == times[2], "{times}");
     }
 }
 
@@ -127,6 +132,10 @@ fn the_verdict_follows_a_cluster_until_it_is_down() {
     browser.until_text("h1", "4 of 4 vote");
     let primary = cluster.primary();
     cluster.nodes[primary].kill();
+    browser.until_text("h1", "The primary does not reply: 3 of 4 vote");
+    browser.until_text("#state", "No primary");
+    browser.until_text(".verdict p", "the next write may wait until the others have replaced it");
+    browser.inspect("no-primary");
     cluster.conclave(0, &["--timeout", "60s", "put", "k", "v"]).succeeds();
     browser.until_text("h1", "The ledger is writing: 3 of 4 vote");
     browser.until_text(".verdict p", "has not replied for");
@@ -148,12 +157,61 @@ fn the_verdict_follows_a_cluster_until_it_is_down() {
     browser.until_text("h1", "No replica replies");
     browser.inspect("down");
     drop(page);
-    wait::until("the page to miss its server", || {
-        match browser.value("offline.hidden").as_bool() {
-            Some(false) => Ok(()),
-            hidden => Err(format!("{hidden:?}")),
-        }
-    });
+    until_true(&browser, "!offline.hidden");
+}
+
+#[test]
+fn a_page_says_that_it_is_out_of_date_while_its_server_is_silent() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let cluster = Cluster::start();
+    let page = open(&cluster);
+    browser.open(&page.url());
+    browser.until_text("h1", "4 of 4 vote");
+    let frozen = page.freeze();
+    until_true(&browser, "!offline.hidden");
+    drop(frozen);
+    until_true(&browser, "offline.hidden");
+}
+
+#[test]
+fn a_block_keeps_the_signatures_of_a_newcomer_and_of_a_former_member() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let mut cluster = Cluster::start();
+    cluster.wait_owned();
+    // While replica 2 is down, each of the others has to sign.
+    cluster.nodes[2].stop();
+    let put = ["--timeout", "60s", "put", "k", "v", "-w", "json"];
+    let old = cluster.conclave(0, &put).succeeds().json()["height"].take();
+    cluster.nodes[2].start();
+    cluster.wait_ready();
+    let newcomer = cluster.admit(&["--replaces", "3"]);
+    cluster.wait_changed(&[newcomer], &[3]);
+    cluster.nodes[2].stop();
+    cluster.conclave(0, &put).succeeds();
+    let page = open(&cluster);
+    browser.prefer(&[STILL]);
+    browser.open(&page.url());
+    browser.until_text("h1", "The ledger is writing: 3 of 4 vote");
+    write(&browser, "shipment/7", "delivered");
+    browser.until_text(".replay .head", "Your write");
+    browser.until_text(".side", "3 of 4 have signed");
+    assert_eq!(count(&browser, ".vote code"), 3, "the signatures of the certificate");
+    assert_eq!(browser.text(".side").matches("Key ").count(), 1, "the genesis lacks one signer");
+    browser.until_text(".block.own", "3 of 4 signed");
+    browser.inspect("newcomer");
+
+    // The card of the latest blocks, as if today's members were at that height.
+    let mut picture = page.picture();
+    picture["height"] = old;
+    browser.run(&format!(
+        "Promise.all(['chain', 'words'].map(it => import(`./page/${{it}}.js`))).then(([{{ chain }}, {{ named }}]) => {{
+            const [card, picture] = [chain(), {picture}];
+            card.element.id = 'old';
+            document.body.append(card.element);
+            setInterval(() => card.show({{ ...picture, replicas: named(picture.replicas) }}), 50);
+        }})"
+    ));
+    browser.until_text("#old .blocks > :last-child", "3 of 4 signed");
 }
 
 #[test]
@@ -322,4 +380,12 @@ fn count(browser: &Browser, selector: &str) -> u64 {
         .value(&format!("document.querySelectorAll({selector:?}).length"))
         .as_u64()
         .expect("a length")
+}
+
+/// Waits until an expression of JavaScript is true.
+fn until_true(browser: &Browser, expression: &str) {
+    wait::until(expression, || match browser.value(expression) {
+        value if value == true => Ok(()),
+        value => Err(value.to_string()),
+    });
 }

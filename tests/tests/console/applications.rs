@@ -48,6 +48,18 @@ fn a_configuration_is_approved_and_the_newest_events_are_shown() {
     browser.until_text(".emitted li", "acme/29");
     assert_eq!(count(&browser, ".emitted li"), 20);
     browser.inspect("applications-events");
+    let [long, longer] = ["a", "b"].map(|it| it.repeat(64));
+    for name in [&long, &longer] {
+        cluster.pass(&["organization", name]);
+    }
+    let banks = json!({"banks": [long, longer, "globex", "initech", "umbrella"]});
+    cluster.pass(&["configure", "invoices", &banks.to_string()]);
+    browser.until_text(".emitted li", &long);
+    assert!(!browser.text(".emitted li").contains("umbrella"));
+    browser.click(".emitted .in-full");
+    browser.until_text("dialog", "\"umbrella\"");
+    browser.inspect("applications-event");
+    browser.press(ESCAPE);
 
     let bid = r#"client 1 call invoices '{"accept":["acme/7"]}'; join desk initech
         pass organization initech --prefix initech/

@@ -2,9 +2,11 @@
 
 use conclave_tests::browser::Browser;
 use conclave_tests::page::Page;
-use conclave_tests::wait;
+use conclave_tests::{binaries, wait};
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
 
-use super::{ESCAPE, RIGHT, STILL, applications, count, write};
+use super::{ESCAPE, RIGHT, STILL, applications, count, until_true, write};
 
 const PAGE_UP: &str = "\u{e00e}";
 const PAGE_DOWN: &str = "\u{e00f}";
@@ -36,7 +38,7 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
         ("finale", "Only Raft lost writes.", "The others passed the turn on"),
     ];
     let place = || browser.value("JSON.stringify(next.getBoundingClientRect())");
-    let (mut places, mut liar) = (Vec::new(), String::new());
+    let (mut places, mut liar, mut pictures) = (Vec::new(), String::new(), Vec::new());
     for (number, (name, headline, shown)) in (1..).zip(steps) {
         if name == "expel" {
             browser.until_text(".ballot", "Two more pass it.");
@@ -61,6 +63,13 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
         ]);
         browser.inspect(&format!("story-{number:02}-{name}"));
         places.push(place());
+        let parts: &[&str] = match name {
+            "start" => &[".replay .head", ".names", ".ticks"],
+            "kill" => &[".names", ".ticks", ".side"],
+            "lie" | "expel" => &[".proof .messages"],
+            _ => &[],
+        };
+        pictures.extend(parts.iter().map(|part| (number, *part, browser.text(part))));
         if name == "lie" {
             liar = browser.text(".signature .hand");
             let hashes =
@@ -89,10 +98,7 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
             browser.press(RIGHT);
             browser.until_text("h1", headline);
         }
-        wait::until("the next step to be ready", || match browser.value("next.ariaDisabled") {
-            disabled if disabled == "false" => Ok(()),
-            disabled => Err(disabled.to_string()),
-        });
+        until_true(&browser, "next.ariaDisabled === 'false'");
         browser.press(PAGE_DOWN);
     }
     places.dedup();
@@ -101,12 +107,23 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
     browser.click("[data-act=cut-4]");
     browser.until_text(".news li", "Baltic Port Authority: its network");
     browser.until_text("h1", "3 of 4 vote");
-    browser.click("#back");
-    browser.until_text("h1", "Only Raft lost writes.");
-    while !browser.text("h1").contains("no write was lost") {
-        browser.click("#back");
+    browser.click("[data-act=repair-4]");
+    browser.until_text("h1", "The ledger is writing: 4 of 4 vote");
+
+    // Each step keeps its own picture, although another primary leads and the liar has left.
+    let primary = primary(&browser);
+    browser.click(&format!("[data-act=kill-{primary}]"));
+    browser.until_text(".news li", "was killed");
+    browser.until_text("h1", "The ledger is writing: 3 of 4 vote");
+    browser.reload();
+    browser.until_text(".counter", "Step 19 of");
+    for (number, part, text) in pictures.iter().rev() {
+        while !browser.text(".counter").starts_with(&format!("Step {number} of")) {
+            browser.click("#back");
+        }
+        assert!(!text.is_empty(), "{part} of step {number}");
+        browser.until_text(part, text);
     }
-    browser.until_text(".side", "That elects the primary.");
     browser.click("#tabs [href='#members']");
     browser.until_text(".closed", "Baltic Port Authority");
     browser.until_text("h1", "Four organizations share this ledger");
@@ -159,10 +176,7 @@ fn an_audience_breaks_the_cluster_of_a_demonstration_and_repairs_it() {
     browser.click("#tabs [href='#story']");
     press("repair-3", "Atlas Marine Insurance: its replica runs");
     browser.until_text("h1", "4 of 4 vote");
-    browser.until_text(".labels", "Primary: it proposes");
-    let labels = browser.text(".labels");
-    let primary = labels.split("Repair").position(|it| it.contains("Primary: it proposes"));
-    press(&format!("lie-{}", primary.expect("it was seen")), "its replica now proposes");
+    press(&format!("lie-{}", primary(&browser)), "its replica now proposes");
     browser.until_text(".labels", "Proven liar");
     browser.click("#tabs [href='#cluster']");
     browser.until_text(".verdict p", "is proven to have lied.");
@@ -172,4 +186,42 @@ fn an_audience_breaks_the_cluster_of_a_demonstration_and_repairs_it() {
     browser.click("dialog .verify");
     browser.until_text("dialog", "Checked again");
     browser.inspect("proof");
+}
+
+#[test]
+fn the_page_goes_on_while_a_flipped_ledger_is_checked() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    // This node's program checks a ledger only once the file `hold` is gone.
+    let directory = tempfile::tempdir().expect("a directory");
+    let [node, hold] = ["conclave-node", "hold"].map(|it| directory.path().join(it));
+    let script = format!(
+        "#!/bin/sh\nwhile [ \"$1\" = ledger ] && [ -e {hold:?} ]; do sleep 0.1; done\nexec {:?} \"$@\"\n",
+        binaries::conclave_node()
+    );
+    std::fs::write(&node, script).and(std::fs::write(&hold, "")).expect("our own directory");
+    std::fs::set_permissions(&node, std::fs::Permissions::from_mode(0o755)).expect("our own file");
+    let mut demo = Command::new(binaries::conclave().with_file_name("conclave-demo"));
+    let page = Page::run(demo.args(["--view", "--fast", "--node"]).arg(&node));
+    // If the test fails, the directory has to go before the page, whose process waits for the check.
+    let _directory = directory;
+    browser.open(&page.url());
+    browser.click("#skip");
+    browser.click("[data-act=flip-2]");
+    browser.until_text(".log .head", "Working…");
+    browser.until_text(".verdict p", "Nordsee Customs has not replied");
+    std::fs::remove_file(&hold).expect("our own file");
+    browser.until_text(".news li", "the check of its ledger named the damaged block");
+    browser.until_text("h1", "4 of 4 vote");
+}
+
+/// The number of the primary, as the ring of the last step shows it.
+fn primary(browser: &Browser) -> String {
+    let button = "document.querySelector('li:has(> [data-look=primary]) [data-act]')?.dataset.act";
+    wait::until("a primary", || {
+        let act = browser.value(button);
+        act.as_str()
+            .and_then(|it| it.strip_prefix("kill-"))
+            .map(str::to_owned)
+            .ok_or(act.to_string())
+    })
 }

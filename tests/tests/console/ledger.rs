@@ -9,11 +9,17 @@ use conclave_tests::wait;
 use serde_json::json;
 use std::collections::BTreeSet;
 
+use super::until_true;
 use crate::pruning::{prune_through, pruning_after};
 use crate::view::open;
 
 const ENTER: &str = "\u{e006}";
 const ESCAPE: &str = "\u{e00c}";
+
+/// Puts each download into `saved`, under its name.
+const KEEP_DOWNLOADS: &str =
+    "void (window.saved = {}, URL.createObjectURL = file => (window.file = file, ''),
+    HTMLAnchorElement.prototype.click = function () { saved[this.download] = file })";
 
 /// Drops a file on the screen. `content` is an expression of JavaScript.
 fn drop_file(browser: &Browser, name: &str, content: &str) {
@@ -162,7 +168,7 @@ fn hostile_keys_and_values_stay_text_and_long_lists_come_in_pages() {
     let Some(browser) = Browser::start(1280, 720) else { return };
     let cluster = Cluster::start();
     let key = format!("<img src=x onerror=alert(1)>\u{202e}%41#\\xff\\x00{}", "W".repeat(3000));
-    let value = format!("<script>alert(1)</script>\u{202e}\\n\\xfe{}", "W".repeat(100_000));
+    let value = format!("<script>alert(1)</script>\u{202e}\\n\\x1b{}", "W".repeat(100_000));
     for value in ["", &value] {
         cluster.conclave(0, &["put", "--escapes", &key, value]).succeeds();
     }
@@ -172,7 +178,7 @@ fn hostile_keys_and_values_stay_text_and_long_lists_come_in_pages() {
     browser.open(&format!("{}#ledger", page.url()));
     browser.click(".tree a");
     browser.until_text("h1", "<img src=x onerror=aler… has two versions");
-    browser.until_text(".versions", r"<script>alert(1)</script>\u{202e}\n\xfeWWW");
+    browser.until_text(".versions", r"<script>alert(1)</script>\u{202e}\n\u{1b}WWW");
     browser.click(".get");
     browser.until_text(".result", "The request was carried out.");
     browser.until_text(".transaction", "<img src=x");
@@ -193,6 +199,54 @@ fn hostile_keys_and_values_stay_text_and_long_lists_come_in_pages() {
     browser.inspect("ledger-long");
     browser.click(".earlier button");
     browser.until_text("h1", "often has 120 versions, and none is missing.");
+}
+
+#[test]
+fn each_receipt_that_is_asked_for_is_saved_and_its_summary_is_of_the_chosen_version() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let cluster = Cluster::start();
+    let imported = ["put a first", "put k one", "put k two", "put z last"];
+    transact(&cluster, 0, &imported.map(str::to_owned));
+    cluster.conclave(0, &["put", "k", "three"]).succeeds();
+    let page = open(&cluster);
+    browser.open(&format!("{}#ledger/key/k", page.url()));
+    browser.until_text("h1", "k has three versions");
+    browser.run(KEEP_DOWNLOADS);
+    // No reply arrives before the last click, as on a slow link.
+    let frozen = page.freeze();
+    for version in [3, 1, 2] {
+        browser.click(&format!("[aria-label='Get the receipt of version {version}']"));
+    }
+    drop(frozen);
+    until_true(&browser, "String(Object.keys(saved).sort()) === 'k-v1.json,k-v2.json,k-v3.json'");
+    browser.until_text(".result", "set k to “two” and ran 3 more operations");
+}
+
+#[test]
+fn a_binary_value_shows_its_size_and_hash_and_is_saved_as_it_is() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let cluster = Cluster::start();
+    for value in [r"Gr\xfc\xdfe", &r"\x00".repeat(2000)] {
+        cluster.conclave(0, &["put", "--escapes", "scan", value]).succeeds();
+    }
+    let page = open(&cluster);
+    browser.open(&format!("{}#ledger/key/scan", page.url()));
+    // head -c 2000 /dev/zero | sha256sum
+    let sha256 = "2da42fb1d7bd8524e83d5a1e332bad697c8769ba430770a19bec630eb8ffcaa8";
+    let described = format!("2,000 bytes, SHA-256 {} {}", &sha256[..4], &sha256[4..8]);
+    browser.until_text(".versions", &described);
+    browser.until_text(".versions", "5 bytes, SHA-256");
+    browser.run(KEEP_DOWNLOADS);
+    browser.click(".get");
+    browser.until_text(".result", &format!("set scan to {described}"));
+    assert!(!browser.text("main").contains('\\'), "{}", browser.text("main"));
+    browser.inspect("ledger-binary");
+    browser.click(".value");
+    browser.until_text("dialog", sha256);
+    browser.inspect("ledger-binary-value");
+    browser.click("dialog .save");
+    until_true(&browser, "'scan-v2.bin' in saved");
+    assert_eq!(browser.value("saved['scan-v2.bin'].text()"), "\0".repeat(2000));
 }
 
 #[test]

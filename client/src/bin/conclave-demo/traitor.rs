@@ -37,6 +37,7 @@ impl Story {
         };
         let paused = self.traffic.pause().await;
         let traitor = self.traitor_leads(cluster, &program, &[], SPARED).await?;
+        self.stage.show(|board| board.liar = Some(traitor));
         drop(paused);
         let organization = ORGANIZATIONS[traitor];
         self.stage.say(&format!("replica {traitor} ({organization}) runs a program that lies"))?;

@@ -23,7 +23,7 @@ async fn chain(State(site): State<Site>, Path((last, count)): Path<(u64, u64)>) 
     let first = last.saturating_sub(count.clamp(1, BLOCKS_MAX) - 1).max(1);
     let signer = |it: &Signer| {
         let in_genesis = Attribution::of(&it.member, site.client.genesis()).is_in_genesis();
-        json!({ "id": it.member.id.0, "signature": it.signature.to_string(), "in_genesis": in_genesis })
+        json!({ "id": it.member.id.0, "key": it.member.key.to_string(), "signature": it.signature.to_string(), "in_genesis": in_genesis })
     };
     let mut blocks = Vec::new();
     for height in first..=last {

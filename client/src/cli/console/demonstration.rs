@@ -13,6 +13,8 @@ pub struct Board {
     pub total: usize,
     /// The title of the step that waits for the audience.
     pub next: Option<&'static str>,
+    /// The replica that lies in the story, from that step on.
+    pub liar: Option<usize>,
     /// The replicas whose owners wait for the audience to let them approve the open proposal.
     pub undecided: Vec<usize>,
     /// The harm done to each replica; `None` until the story has been told.
@@ -55,7 +57,7 @@ pub struct Slide {
 pub enum Scene {
     /// A block in slow motion.
     Block,
-    /// The last change of primary in slow motion.
+    /// A change of primary in slow motion.
     Change,
     /// The charts of writes and latency.
     Charts,

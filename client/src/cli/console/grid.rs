@@ -5,12 +5,11 @@ use conclave_client_lib::text::printable_start;
 use conclave_protocol::json_fields::of_object;
 use conclave_protocol::sealing::inputs::OPENED;
 use conclave_sheet::{self as sheet, ColumnChoice};
-use data_encoding::HEXLOWER;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
-use sha2::{Digest as _, Sha256};
 
 use super::ledger::id;
+use super::values::{as_text, binary_json};
 
 const CHARACTERS_SHOWN: usize = 200;
 
@@ -35,13 +34,13 @@ impl Grid {
     ) -> &mut Value {
         let name = shown(&sheet::text(key.strip_prefix(prefix).unwrap_or(key)));
         let mut row = json!({"id": id(key), "key": key, "name": name, "cells": []});
-        match str::from_utf8(value).ok().filter(|it| !it.contains('\0')) {
+        match as_text(value) {
             Some(text) => {
                 let json = serde_json::from_str(text).ok().filter(|_| text.contains("\"sealed\""));
                 let folded = json.map(|json| folded(json, has_plaintext, DEPTH_MAX));
                 self.texts.push((self.rows.len(), folded.unwrap_or_else(|| text.to_owned())));
             }
-            None => row["binary"] = json!({"bytes": value.len(), "sha256": sha256(value)}),
+            None => row["binary"] = binary_json(value),
         }
         self.rows.push(row);
         self.rows.last_mut().expect("it was just pushed")
@@ -61,10 +60,6 @@ impl Grid {
         }
         json!({"columns": Vec::from_iter(columns.names().iter().map(|it| shown(it))), "rows": self.rows})
     }
-}
-
-pub(super) fn sha256(value: &[u8]) -> String {
-    HEXLOWER.encode(&Sha256::digest(value))
 }
 
 fn shown(text: &str) -> String {

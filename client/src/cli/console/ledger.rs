@@ -4,6 +4,8 @@
 //! that has no control characters and a bounded length.
 
 use axum::extract::State;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse as _, Response};
 use axum::routing::post;
 use axum::{Json, Router};
 use conclave_client_lib::browse::{
@@ -23,6 +25,7 @@ use serde_json::{Value, json};
 
 use super::difference::{boundary, difference};
 use super::site::{Problem, Reply, Site};
+use super::values::{as_text, binary_json};
 use crate::cli::common::call_text::application_result;
 use crate::cli::common::sealed_values::HIDDEN;
 use crate::cli::copies::provenance::{LastWrite, Provenance};
@@ -142,13 +145,13 @@ async fn history(State(site): State<Site>, Json(asked): Json<Key>) -> Reply {
 }
 
 /// The beginning of a key's value, which the state still has when its block was pruned.
-async fn present_value(site: &Site, key: &[u8]) -> Result<Option<String>, Problem> {
+async fn present_value(site: &Site, key: &[u8]) -> Result<Option<Value>, Problem> {
     let reader = (*site.client).clone().with_quorum_reads(true);
     let Some(entry) = reader.get(key).await?.0 else { return Ok(None) };
     let is_sealed = site.client.protection(key, &entry.value, None) == Protection::Unreadable;
     let written = LastWrite::InBlock(entry.mod_revision);
     let value = Provenance::default().shown(&site.client, (key, written), entry.value).await?;
-    Ok(Some(if is_sealed { HIDDEN.to_owned() } else { text(&value) }))
+    Ok(Some(value_json(if is_sealed { HIDDEN.as_bytes() } else { &value })))
 }
 
 /// The seal over a key, if there is one. It is optional, so a failure to read it is ignored.
@@ -169,13 +172,20 @@ async fn whole_history(State(site): State<Site>, Json(asked): Json<Key>) -> Repl
     Ok(Json(history_json(&key, &history, &browser)))
 }
 
-/// Replies with a value of any length. It comes from its block, because reading the history again would add one.
-async fn whole_value(State(site): State<Site>, Json(asked): Json<Version>) -> Reply {
+/// Replies with a text of any length, or with a binary value as a file. It comes from its block, because reading the history
+/// again would add one.
+async fn whole_value(
+    State(site): State<Site>,
+    Json(asked): Json<Version>,
+) -> Result<Response, Problem> {
     let (key, stored) = asked.stored(&mut Browser::open(&site.client).await?).await?;
     let value = site.client.open(&key, &stored).await?.map_or(stored, |opening| opening.value);
     let written = LastWrite::InBlock(Sequence(asked.height));
     let value = Provenance::default().shown(&site.client, (&key, written), value).await?;
-    Ok(Json(json!({"text": escaped(&value, usize::MAX)})))
+    Ok(match as_text(&value) {
+        Some(_) => Json(json!({"text": escaped(&value, usize::MAX)})).into_response(),
+        None => ([(CONTENT_TYPE, "application/octet-stream")], value).into_response(),
+    })
 }
 
 async fn block(State(site): State<Site>, Json(asked): Json<BlockPage>) -> Reply {
@@ -258,7 +268,7 @@ fn change_json(change: &Change, before: Option<&Change>) -> Value {
         "sealed": change.protection != Protection::Plain,
         "readable": change.protection != Protection::Unreadable,
         "version": change.change.version(),
-        "text": value.map(|value| text(value)),
+        "value": value.map(|value| value_json(value)),
         "parts": before.and_then(value_of).zip(value).and_then(|(old, new)| parts_json(old, new)),
         "bytes": value.map(Vec::len),
         "author": author_json(&change.author, change.mark),
@@ -278,8 +288,9 @@ fn value_of(change: &Change) -> Option<&Vec<u8>> {
     }
 }
 
-/// The difference of two values. Long values lose the middle of each part, so that a change shows wherever it is.
+/// The difference of two texts. Long values lose the middle of each part, so that a change shows wherever it is.
 fn parts_json(old: &[u8], new: &[u8]) -> Option<Value> {
+    as_text(old).and(as_text(new))?;
     let shown = |part: &[u8]| {
         if old.len().max(new.len()) <= SHOWN_MAX || part.len() <= 3 * CONTEXT_BYTES {
             return text(part);
@@ -328,6 +339,14 @@ fn suspects(browser: &Browser) -> Vec<String> {
     browser.suspects().iter().map(ToString::to_string).collect()
 }
 
+/// A value as `{text}` with its beginning, or as `{binary}`.
+pub(super) fn value_json(value: &[u8]) -> Value {
+    match as_text(value) {
+        Some(_) => json!({"text": text(value)}),
+        None => json!({"binary": binary_json(value)}),
+    }
+}
+
 /// The beginning of a key or value as text.
 pub(super) fn text(bytes: &[u8]) -> String {
     escaped(bytes, SHOWN_MAX)
@@ -349,7 +368,7 @@ pub(super) fn id(key: &[u8]) -> String {
 }
 
 /// The key of an id. A user may have typed it, so a `%` without two hexadecimal digits stands for itself.
-fn from_id(id: &str) -> Vec<u8> {
+pub(super) fn from_id(id: &str) -> Vec<u8> {
     let (mut key, mut rest) = (Vec::new(), id.as_bytes());
     while let Some((first, after)) = rest.split_first() {
         let digits = after.get(..2).filter(|_| *first == b'%');

@@ -37,7 +37,8 @@ pub(super) struct Liars {
     files: Mutex<BTreeMap<ReplicaId, (EvidenceFile, ProvenEvidence)>>,
 }
 
-/// The replicas against which a file was verified, each with whether it proves that their organization lied.
+/// The replicas against which a file was verified, each with whether it proves that their organization lied. They may
+/// have left the cluster since.
 pub(super) type Proofs = BTreeMap<ReplicaId, bool>;
 
 impl Liars {
@@ -61,11 +62,12 @@ impl Liars {
         open.sort_by_key(|(_, accusers)| Reverse(*accusers));
         *self.open.lock() = open.into_iter().map(|(accusation, _)| accusation.clone()).collect();
         self.accused.notify_one();
-        let proofs = rows.iter().map(|row| &row.member).filter_map(|member| {
-            let (_, ProvenEvidence { culprit, accusation }) = files.get(&member.id)?;
+        let proofs = files.iter().map(|(id, (_, ProvenEvidence { culprit, accusation }))| {
             let signer = Attribution::of(culprit, genesis);
-            let is_theirs = signer.is_in_genesis() && signer.organization() == member.organization;
-            Some((member.id, is_theirs && is_guilty(accusation)))
+            let mut members = rows.iter().map(|row| &row.member).filter(|it| it.id == *id);
+            let is_theirs = signer.is_in_genesis()
+                && members.all(|it| it.organization == signer.organization());
+            (*id, is_theirs && is_guilty(accusation))
         });
         proofs.collect()
     }

@@ -9,13 +9,16 @@ use conclave_protocol::governance::{
     self, ClientRow, Closed, Motion, Operation, Overview, Proposal, Seating,
 };
 use conclave_protocol::membership::Member;
+use conclave_protocol::types::Epoch;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 use super::site::{Owner, Reply, Site};
 use crate::cli::governance::any_proposal::AnyProposal;
-use crate::cli::governance::{ask, configuring, proposal_report, vote};
+use crate::cli::governance::{
+    ask, configuring, consequences, motion_checks, proposal_report, vote,
+};
 use crate::cli::output::Failure;
 
 /// The most closed proposals that the page lists.
@@ -60,8 +63,9 @@ async fn members(State(site): State<Site>) -> Reply {
     let open = AnyProposal::all(&overview, &extended).map(|it| proposal(client, &overview, it));
     let configurations =
         extended.closed.iter().map(|it| (it.at, json!(proposal_report::closed(it))));
-    let mut closed =
-        Vec::from_iter(state.closed.iter().map(|it| (it.at, closed(it))).chain(configurations));
+    let mut closed = Vec::from_iter(
+        state.closed.iter().map(|it| (it.at, closed(client, &overview, it))).chain(configurations),
+    );
     closed.sort_by_key(|(at, _)| *at);
     let closed = closed.into_iter().rev().take(CLOSED_MAX).map(|(_, it)| it);
     Ok(Json(json!({
@@ -77,47 +81,49 @@ async fn members(State(site): State<Site>) -> Reply {
     })))
 }
 
-/// Votes with the owner's key, after the same checks as `conclave approve`.
+/// Votes with the owner's key, unless `conclave approve` would refuse or warn.
 async fn approve(State(site): State<Site>, Json(Approval { id, sha256 }): Json<Approval>) -> Reply {
     let Owner { client, .. } = &**site.owner.as_ref().ok_or("this console has no owner's key")?;
     let voted = async {
-        let overview = ask::overview(client).await?;
-        let extended = ask::extended_proposals(client, &overview).await?;
-        let found = ask::open_proposal((&overview, &extended), &id.to_string())?;
-        let proposal = match found {
-            AnyProposal::Original(proposal) => proposal,
-            AnyProposal::Extended(proposal) => {
-                configuring::check(client, &proposal.motion, false).await?;
-                return ask::send(client, &Operation::Approve(id)).await;
-            }
-        };
-        if proposal.motion.module().is_some_and(|it| !it.to_string().eq_ignore_ascii_case(&sha256))
-        {
-            return Err(Failure::invalid(
-                "your module is not the proposed one: its SHA-256 differs, so no vote was cast",
-            ));
-        }
-        let vote =
-            vote::approval(client, &overview, proposal, vote::AcceptedRisks::default()).await?;
-        if matches!(proposal.motion, Motion::Recover { .. }) {
-            return Err(Failure::invalid(
-                "vote for a recovery with `conclave approve --state FILE`, which compares the keys with yours",
-            ));
-        }
-        if vote.taken_over.is_some() {
-            return Err(Failure::invalid(
-                "the application takes over rows; vote with `conclave approve`, which shows them",
-            ));
-        }
-        let shown = proposal_report::open(client.genesis(), &overview, found).warnings;
-        if let Some(warning) = vote.warnings.iter().find(|it| !shown.contains(it)) {
+        if let Some(warning) = check(client, id, &sha256).await?.first() {
             return Err(Failure::invalid(format!(
-                "{warning}; to vote all the same, use `conclave approve`"
+                "no vote was cast, since {warning}; to vote all the same, run `conclave approve {}`",
+                proposal_report::short(&id)
             )));
         }
-        ask::send(client, &vote.operation).await
+        ask::send(client, &Operation::Approve(id)).await
     };
     Ok(Json(json!({ "height": voted.await.map_err(|failure| failure.message)?.height.0 })))
+}
+
+/// Makes the checks of `conclave approve`, and returns its warnings.
+async fn check(client: &Client, id: Digest, sha256: &str) -> Result<Vec<String>, Failure> {
+    let overview = ask::overview(client).await?;
+    let extended = ask::extended_proposals(client, &overview).await?;
+    let proposal = match ask::open_proposal((&overview, &extended), &id.to_string())? {
+        AnyProposal::Original(proposal) => proposal,
+        AnyProposal::Extended(proposal) => {
+            configuring::check(client, &proposal.motion, false).await?;
+            return Ok(consequences::of_configuration(&overview, &proposal.motion));
+        }
+    };
+    if proposal.motion.module().is_some_and(|it| !it.to_string().eq_ignore_ascii_case(sha256)) {
+        return Err(Failure::invalid(
+            "your module is not the proposed one: its SHA-256 differs, so no vote was cast",
+        ));
+    }
+    if matches!(proposal.motion, Motion::Recover { .. }) {
+        return Err(Failure::invalid(
+            "vote for a recovery with `conclave approve --state FILE`, which compares the keys with yours",
+        ));
+    }
+    let vote = vote::approval(client, &overview, proposal, vote::AcceptedRisks::default()).await?;
+    if vote.taken_over.is_some() {
+        return Err(Failure::invalid(
+            "the application takes over rows; vote with `conclave approve`, which shows them",
+        ));
+    }
+    Ok(vote.warnings)
 }
 
 fn proposal(client: &Client, overview: &Overview, proposal: AnyProposal<'_>) -> Value {
@@ -128,13 +134,28 @@ fn proposal(client: &Client, overview: &Overview, proposal: AnyProposal<'_>) -> 
     }
     described["is_module"] = proposal.motion.module().is_some().into();
     described["deploy"] = deploy(proposal);
+    described["concerns"] = concerned(client, overview, &proposal.motion);
     described
 }
 
-fn closed(closed: &Closed) -> Value {
+fn closed(client: &Client, overview: &Overview, closed: &Closed) -> Value {
     let mut described = json!(proposal_report::closed(closed));
     described["deploy"] = deploy(&closed.proposal);
+    described["concerns"] = concerned(client, overview, &closed.proposal.motion);
     described
+}
+
+/// The replica that a motion names only by its id, with its organization. It may have left since.
+fn concerned(client: &Client, overview: &Overview, motion: &Motion) -> Value {
+    let owned = if let Motion::SetOwner { replica, .. } = motion { Some(*replica) } else { None };
+    let Some(id) = owned.or(motion_checks::leaver(motion)) else { return Value::Null };
+    let (epochs, learners) = (client.epochs(), overview.governance.learners.values());
+    let former =
+        (0..=epochs.newest().0).rev().flat_map(|it| epochs.members_of(Epoch(it)).members());
+    let mut members =
+        overview.configuration.members.iter().chain(learners.map(|it| &it.member)).chain(former);
+    let member = members.find(|it| it.id == id);
+    json!(member.map(|it| json!({ "replica": id, "organization": it.organization })))
 }
 
 fn deploy(proposal: &Proposal) -> Value {

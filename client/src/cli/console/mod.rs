@@ -8,12 +8,14 @@
 //! | `feed`          | asks the replicas while a page is open, and sends it events     |
 //! | `picture`       | combines their status for the verdict, the ring and the charts  |
 //! | `replay`        | the messages of a write, and of a change of primary             |
+//! | `recordings`    | keeps the replay of each step of a demonstration                |
 //! | `timeline`      | puts these messages on one axis of time                         |
 //! | `chain`         | the latest blocks with their signers                            |
 //! | `signers`       | keeps to one set of signers for each block                      |
 //! | `liars`         | fetches and verifies the evidence behind accusations            |
 //! | `ledger*`       | keys, their changes and histories, blocks and receipts          |
 //! | `difference`    | what changed between two versions of a value                    |
+//! | `values`        | tells text from binary values                                   |
 //! | `applications`  | deployments with their votes, and calls and queries             |
 //! | `invocation`    | a call or a query, as the page sends it                         |
 //! | `calls`         | keeps one idempotency key for an input until it has an outcome  |
@@ -40,12 +42,14 @@ mod liars;
 mod members;
 mod openings;
 mod picture;
+mod recordings;
 mod replay;
 mod server;
 mod signers;
 mod site;
 mod tables;
 mod timeline;
+mod values;
 
 use clap::Args;
 use conclave_client_lib::Client;

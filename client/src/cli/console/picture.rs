@@ -66,6 +66,7 @@ pub(super) fn picture(
         "time_ms": cluster.now_ms,
         "latency_us": latency_us(cluster, height_before),
         "findings": diagnosis.findings.iter().map(Finding::to_json).collect::<Vec<_>>(),
+        "liars": Vec::from_iter(proofs.iter().filter(|(_, lied)| **lied).map(|(id, _)| id.0)),
         "followers": followers(cluster),
         "replicas": replicas.collect::<Vec<_>>(),
     })

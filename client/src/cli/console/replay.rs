@@ -1,10 +1,11 @@
 //! The routes that replay messages: those of the page's own write, of the latest block, and of the last change of
 //! primary.
 
-use axum::extract::State;
+use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use conclave_client_lib::internal::ReplicaStatus;
+use conclave_client_lib::{Client, ClientError};
 use conclave_protocol::frames::client_wire::{SlotHistory, StatusDetails};
 use conclave_protocol::membership::Role;
 use serde::Deserialize;
@@ -12,7 +13,8 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use super::picture::{leading, median};
+use super::liars::Proofs;
+use super::picture::{leading, median, picture};
 use super::site::{Reply, Site};
 use super::timeline::{Arrow, Lane, Timeline, bounded};
 use crate::cli::health::findings::Cluster;
@@ -34,8 +36,45 @@ pub(super) fn routes() -> Router<Site> {
     Router::new()
         .route("/put", post(put))
         .route("/put/prefix", get(writable))
-        .route("/replay/block", get(latest_block))
-        .route("/replay/change", get(last_change))
+        .route("/replay/{kind}", get(newest))
+}
+
+/// What a replay is about.
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum ReplayKind {
+    /// A block that has requests.
+    Block,
+    /// A change of primary.
+    Change,
+}
+
+/// The latest replay of a kind, if the replicas have notes for one.
+pub(super) async fn latest(
+    client: &Client,
+    kind: ReplayKind,
+) -> Result<Option<Value>, ClientError> {
+    replay(
+        client,
+        match kind {
+            ReplayKind::Block => latest_block,
+            ReplayKind::Change => change,
+        },
+    )
+    .await
+}
+
+/// Asks the replicas for their notes, of which `make` makes a replay. That gets the `cluster` as it is now, so that it can
+/// still be drawn after the members have changed.
+async fn replay(
+    client: &Client,
+    make: impl FnOnce(&Cluster<'_>) -> Option<Value>,
+) -> Result<Option<Value>, ClientError> {
+    let rows = client.status_from_afar(STATUS_TIMEOUT).await?;
+    let cluster = Cluster::now(client.genesis(), &rows);
+    let Some(mut replay) = make(&cluster) else { return Ok(None) };
+    replay["cluster"] = picture(&client.genesis().name, &cluster, &Proofs::new(), cluster.height());
+    Ok(Some(replay))
 }
 
 /// The fields of the page's form.
@@ -73,34 +112,30 @@ async fn put(State(site): State<Site>, Json(Put { key, value }): Json<Put>) -> R
     let write = Write { took: began.elapsed(), attesters: committed.attesters() };
     tokio::time::sleep(SETTLE).await;
     // The write is final, so a missing replay must not look like its failure.
-    let rows = site.client.status_from_afar(STATUS_TIMEOUT).await.ok();
-    let cluster = rows.as_ref().map(|rows| Cluster::now(site.client.genesis(), rows));
+    let replay = replay(&site.client, |it| block(it, committed.height.0, Some(&write))).await;
     Ok(Json(json!({
         "version": version,
         "height": committed.height.0,
         "receipt": committed.receipt().and_then(|receipt| String::from_utf8(receipt).ok()),
-        "replay": cluster.and_then(|it| block(&it, committed.height.0, Some(&write))),
+        "replay": replay.ok().flatten(),
     })))
 }
 
-/// Replies with the messages of the latest block that has requests, or with `null`.
-async fn latest_block(State(site): State<Site>) -> Reply {
-    let rows = site.client.status_from_afar(STATUS_TIMEOUT).await?;
-    let cluster = Cluster::now(site.client.genesis(), &rows);
-    let slots = details(&rows).flat_map(|(_, details)| &details.slots);
+/// Replies with the latest replay of a kind, or with `null`.
+async fn newest(State(site): State<Site>, Path(kind): Path<ReplayKind>) -> Reply {
+    Ok(Json(json!(latest(&site.client, kind).await?)))
+}
+
+/// The messages of the latest block that has requests.
+fn latest_block(cluster: &Cluster<'_>) -> Option<Value> {
+    let slots = details(cluster.rows).flat_map(|(_, details)| &details.slots);
     // The slower replicas may not have finished the newest block.
     let done = slots.filter(|slot| slot.requests > 0 && slot.sequence <= cluster.height());
     let heights: BTreeSet<u64> = done.map(|slot| slot.sequence).collect();
     let is_finished =
-        |height: &&u64| histories(&rows, **height).all(|(.., it)| it.executed.is_some());
+        |height: &&u64| histories(cluster.rows, **height).all(|(.., it)| it.executed.is_some());
     let finished = heights.iter().rev().find(is_finished).or(heights.last());
-    Ok(Json(json!(finished.and_then(|height| block(&cluster, *height, None)))))
-}
-
-/// Replies with the messages of the last change of primary, or with `null`.
-async fn last_change(State(site): State<Site>) -> Reply {
-    let rows = site.client.status_from_afar(STATUS_TIMEOUT).await?;
-    Ok(Json(json!(change(&Cluster::now(site.client.genesis(), &rows)))))
+    block(cluster, *finished?, None)
 }
 
 fn details(rows: &[ReplicaStatus]) -> impl Iterator<Item = (u16, &StatusDetails)> {

@@ -33,7 +33,8 @@ use tokio::net::TcpListener;
 use super::demonstration::{Ask, Demonstration};
 use super::site::{Owner, Reply, Site};
 use super::{
-    applications, assets, chain, ledger, ledger_changes, ledger_receipts, members, replay, tables,
+    applications, assets, chain, ledger, ledger_changes, ledger_receipts, members, recordings,
+    replay, tables,
 };
 use crate::cli::output::Failure;
 
@@ -119,6 +120,7 @@ impl Page {
             client: Arc::new(client),
             calls: Arc::default(),
             feed: Arc::default(),
+            recordings: Arc::default(),
             signers: Arc::default(),
             owner: self.owner.map(Arc::new),
             demonstration,
@@ -130,9 +132,14 @@ impl Page {
             .layer(middleware::from_fn(guard))
             .with_state(site.clone());
         let connections_max = fitting_connections(CONNECTIONS_MAX, open_files_max());
+        let record = async {
+            if let Some(Demonstration { board, .. }) = &site.demonstration {
+                site.recordings.record(&site.client, board.clone()).await;
+            }
+        };
         tokio::select! {
             never = serve_port(self.listener, connections_max, Limits::default(), router) => match never {},
-            () = site.feed.run(&site.client) => Ok(()),
+            _ = async { tokio::join!(site.feed.run(&site.client), record) } => Ok(()),
         }
     }
 }
@@ -148,6 +155,7 @@ fn routes() -> Router<Site> {
         .merge(tables::routes())
         .merge(chain::routes())
         .merge(members::routes())
+        .merge(recordings::routes())
         .merge(replay::routes())
         .merge(ledger::routes())
         .merge(ledger_changes::routes())

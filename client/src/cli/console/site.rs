@@ -12,6 +12,7 @@ use std::sync::Arc;
 use super::calls::Calls;
 use super::demonstration::Demonstration;
 use super::feed::Feed;
+use super::recordings::Recordings;
 use super::signers::ShownSigners;
 
 /// The state of every route.
@@ -20,6 +21,7 @@ pub(super) struct Site {
     pub client: Arc<Client>,
     pub calls: Arc<Mutex<Calls>>,
     pub feed: Arc<Feed>,
+    pub recordings: Arc<Recordings>,
     pub signers: Arc<ShownSigners>,
     /// `None` without `--owner`.
     pub owner: Option<Arc<Owner>>,

@@ -20,8 +20,9 @@ use serde_json::json;
 use std::fs::File;
 use std::io::Seek as _;
 
-use super::grid::{self, Grid};
+use super::grid::Grid;
 use super::site::{Problem, Reply, Site};
+use super::values;
 use crate::cli::common::file_parts::file_parts;
 use crate::cli::copies::copy_source::{CopySource, Decryption};
 use crate::cli::copies::provenance::LastWrite;
@@ -198,7 +199,7 @@ async fn value(
         }
     };
     let value = value
-        .filter(|it| grid::sha256(it) == sha256)
+        .filter(|it| values::sha256(it) == sha256)
         .ok_or("the value has changed since it was shown")?;
     Ok(([(CONTENT_TYPE, "application/octet-stream")], value))
 }

@@ -3,8 +3,8 @@
 import { call, newestOnly } from "./api.js";
 import { download, fill, foreign, h, icon } from "./dom.js";
 import { card } from "./frame.js";
-import { author, keyAddress, moment } from "./ledger-parts.js";
-import { capital, counted, hash, number } from "./words.js";
+import { author, binaryValue, keyAddress, moment } from "./ledger-parts.js";
+import { capital, number } from "./words.js";
 
 /** The pause in typing after which a filter takes effect. */
 const TYPING_MS = 250;
@@ -87,7 +87,7 @@ export function rowsCard() {
   function row({ id, key, name, cells, binary, written }, names) {
     const history = h("a", { href: keyAddress(id), title: "Show its history" }, foreign(name));
     const values = binary
-      ? h("td.binary", { colspan: names.length }, `${counted(binary.bytes, "byte")}, SHA-256 `, h("code", { title: binary.sha256 }, hash(binary.sha256)), " ",
+      ? h("td.binary", { colspan: names.length }, binaryValue(binary), " ",
         h("button.link", { onclick: () => saveValue(key, name, binary) }, icon("down"), "Download"))
       : names.map((_, column) => h("td", { title: cells[column] }, foreign(cells[column] ?? "")));
     const onclick = event => event.target.closest("a, button") || getSelection().toString() || location.assign(history.href);

@@ -29,11 +29,20 @@ export function title({ replacement, deploy, motion, voted, not_voted }) {
   return leaver ? ["Replace ", foreign(leaver.organization), " by ", foreign(replacement.joiner)] : foreign(capital(motion));
 }
 
+/** The id of a proposal, as commands print it. */
+export const shortId = ({ id }) => id.slice(0, 16);
+
+/** A proposal's id, and the organization of the replica that its motion names by number. */
+export function identity({ id, concerns }) {
+  return h("span.identity.soft", "Proposal ", h("code", { title: id }, shortId({ id })),
+    concerns && [`, about replica ${concerns.replica} of `, h("b", foreign(concerns.organization))]);
+}
+
 /**
  * The count of a proposal's votes and a tile for each of `voters`. `approve(voter)` returns the function that casts
- * that voter's vote, if this page can.
+ * that voter's vote, if this page can. `isVoting` says that this vote is being checked or sent.
  */
-export function votes({ voted, proposed_by, quorum }, voters, approve) {
+export function votes({ voted, proposed_by, quorum }, voters, approve, isVoting = false) {
   const has = (list, voter) => list.some(it => it.replica === voter.replica);
   const tile = voter => {
     const [hasVoted, cast] = [has(voted, voter), approve(voter)];
@@ -41,7 +50,8 @@ export function votes({ voted, proposed_by, quorum }, voters, approve) {
     const label = `Approve as ${voter.organization}`;
     return h(hasVoted ? "li.cast" : "li", hasVoted && icon("check"),
       h("div", h("b.cut", { title: voter.organization }, foreign(voter.organization)), h("span.soft", state)),
-      !hasVoted && cast && h("button.end", { onclick: cast, "aria-label": label, "data-approve": voter.replica }, "Approve"));
+      !hasVoted && cast && (isVoting ? h("span.end.running", { role: "status" }, "Checking…")
+        : h("button.end", { onclick: cast, "aria-label": label, "data-approve": voter.replica }, "Approve")));
   };
   const missing = quorum - voted.length;
   const rest = missing > 0 ? `${capital(spelled(missing))} more ${missing === 1 ? "passes" : "pass"} it.` : "Any approval passes it.";

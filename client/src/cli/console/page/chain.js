@@ -29,7 +29,7 @@ export function chain() {
     const weakest = ["reported", "agreed", "proven"].find(kind => blocks.some(block => block.mark === kind));
     head(isHeld ? "Around your write" : "Latest blocks", "Each holds the hash of the one before.", weakest);
     const absence = problem ?? (last > 0 ? "Fetching the blocks…" : picture.takes_writes ? "The ledger has no block yet." : "No block is known.");
-    redraw(list, [blocks, own.height, absence], () =>
+    redraw(list, [blocks, own.height, absence, picture.replicas.map(it => [it.id, it.name])], () =>
       (blocks.length > 0 ? blocks.map((block, i) => item(block, blocks[i - 1], own.height, picture)) : h("li.empty", absence)));
   }
 
@@ -52,12 +52,17 @@ export function chain() {
   return { element, show, hold };
 }
 
-function item({ height, hash, parent, requests, signers, members }, before, own, { replicas }) {
+/** Whether the replicas of a picture can stand for the voters of a block, none of whose signers has left since. */
+export const isOfMembers = ({ members, signers }, { replicas }) =>
+  members === replicas.length && signers.every(signer => replicas.some(it => it.id === signer.id));
+
+function item(block, before, own, picture) {
+  const [{ height, hash, parent, requests, signers, members }, { replicas }] = [block, picture];
   const signed = replicas.filter(replica => signers.some(signer => signer.id === replica.id));
   const letters = () => h(".pips", { role: "img", "aria-label": `Signed by ${signed.map(it => it.name).join(", ")}` },
     replicas.map(it => h(signed.includes(it) ? "span" : "span.none", it.letter)));
   // Only the genesis proves whose key has signed.
-  const hasNames = replicas.length <= LETTERS_MAX && signers.every(signer => signer.in_genesis);
+  const hasNames = replicas.length <= LETTERS_MAX && isOfMembers(block, picture) && signers.every(signer => signer.in_genesis);
   return h(before?.hash === parent ? "li.linked" : "li", h(height === own ? "a.block.own" : "a.block", { href: `#ledger/block/${height}` },
     h("b", number(height)),
     h("code", `${hash.slice(0, 4)} ${hash.slice(4, 8)}…`),

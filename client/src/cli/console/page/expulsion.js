@@ -1,7 +1,7 @@
 // The story's step in which the audience votes the liar out.
 
 import { call } from "./api.js";
-import { reader, title, votes } from "./ballot.js";
+import { reader, shortId, title, votes } from "./ballot.js";
 import { foreign, h, redraw } from "./dom.js";
 import { card } from "./frame.js";
 import { ring } from "./ring.js";
@@ -22,7 +22,7 @@ export function expulsion(proof) {
 
   function draw() {
     const { undecided } = state.board;
-    vote.head("The proposal", "", proposal && "agreed");
+    vote.head("The proposal", proposal && shortId(proposal), proposal && "agreed");
     redraw(body, [proposal, isOpen, undecided, Boolean(step.outcome)], () => {
       if (step.outcome) return h("ul.figures", step.outcome.figures.map(it => h("li", h("b", it.value), h("span.soft", it.label))));
       if (!proposal) return h("p.soft.running", "The newcomer makes its keys, and a member proposes it.");

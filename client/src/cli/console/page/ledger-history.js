@@ -1,9 +1,9 @@
 // The card with the history of a key, and the verdict about it.
 
 import { call } from "./api.js";
-import { fill, foreign, h, icon } from "./dom.js";
+import { download, fill, foreign, h, icon } from "./dom.js";
 import { card, mark, openDialog } from "./frame.js";
-import { author, blockAddress, day, moment, suspects } from "./ledger-parts.js";
+import { author, binaryValue, blockAddress, day, fileName, moment, suspects } from "./ledger-parts.js";
 import { capital, counted, cut, number, spelled } from "./words.js";
 
 /** If a value has more characters than this, each value gets the whole width of the table. */
@@ -48,12 +48,12 @@ export function historyCard(on) {
     const rows = changes => changes.map(change => row(history.id, change, hasReceipts));
     const older = h("tbody", { hidden: version > 0 }, rows(earlier?.changes ?? []));
     const titles = ["Version", "Value", "Written by", "Ledger time, UTC", "Block", hasReceipts && "Receipt"].filter(Boolean);
-    const isWide = [...versions, ...earlier?.changes ?? []].some(change => change.text?.length > NARROW_MAX);
+    const isWide = [...versions, ...earlier?.changes ?? []].some(({ value }) => value?.binary || value?.text.length > NARROW_MAX);
     fill(list, h(isWide ? "table.wide" : "table", h("thead", h("tr", titles.map(title => h("th", { scope: "col" }, title)))), h("tbody", rows(versions)), older));
     if (history.value !== null) {
       // The mark of the history does not cover a value that was read from the state.
       frame.head("Present value");
-      fill(list, h("p.whole", foreign(history.value)));
+      fill(list, h("p.whole", history.value.binary ? binaryValue(history.value.binary) : foreign(history.value.text)));
     }
     list.scrollTop = 0;
     const more = h("button.link", { onclick: on.more }, "Show older ones");
@@ -85,9 +85,11 @@ export function historyCard(on) {
   }
 
   function row(key, change, hasReceipts) {
-    const { version, text, parts, height, sealed, readable } = change;
+    const { version, parts, height, sealed, readable } = change;
+    const { text, binary } = change.value ?? {};
     const name = version === null ? "the deletion" : `version ${version}`;
     const value = version === null ? h("span.soft", "deleted") : !readable ? h("span.soft", "(sealed)") : text === "" ? h("span.soft", "empty")
+      : binary ? h("button.value", { onclick: () => openBinary(key, change) }, h("span", binaryValue(binary)))
       : h("button.value", { title: "Show the value", onclick: () => openValue(key, change) }, h("bdi", parts?.map(([part, words]) => h(PARTS[part], breakable(words))) ?? breakable(text)));
     const disclose = h("button.link.disclose", { "aria-label": `Disclose ${name}`, title: "Saves a file that proves this one value to anybody", onclick: () => on.disclose(change) }, "Disclose");
     const element = h("tr", { onclick: () => choose(element, change) },
@@ -118,9 +120,17 @@ function padlock({ prefix, recipients, has_changed: hasChanged }) {
 /** Lets a line break between the fields of compact JSON, which has no spaces. */
 const breakable = text => text.split(/(?<=,)(?=")/).map((field, i) => [i > 0 && h("wbr"), field]);
 
-function openValue(key, { version, text, bytes, height, index }) {
+function openValue(key, { version, value: { text }, bytes, height, index }) {
   const note = `It has ${counted(bytes, "byte")}. Control characters are escaped, and “Download history” has the exact value.`;
   const [value, problem] = [foreign(text), h("p.alarm", { role: "alert" })];
   openDialog(`Version ${number(version)}`, h("p.whole.scroll", { tabindex: 0 }, value), problem, h("p.soft.small", note));
   if (text.endsWith("…")) call("ledger/value", { key, version, height, index }).then(whole => fill(value, whole.text), error => fill(problem, error.message));
+}
+
+function openBinary(key, { version, value: { binary }, height, index }) {
+  const problem = h("p.alarm", { role: "alert" });
+  const onclick = () => call("ledger/value", { key, version, height, index }).then(it => it.blob())
+    .then(file => download(fileName(key, `v${version}`, "bin"), file), error => fill(problem, error.message));
+  openDialog(`Version ${number(version)}`, h("p", `This value is binary. It has ${counted(binary.bytes, "byte")}, and this SHA-256:`),
+    h("p.whole", binary.sha256), problem, h("button.save", { onclick }, icon("down"), "Download"));
 }

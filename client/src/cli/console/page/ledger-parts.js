@@ -2,7 +2,7 @@
 
 import { foreign, h, icon } from "./dom.js";
 import { openDialog } from "./frame.js";
-import { capital, hash } from "./words.js";
+import { capital, counted, hash } from "./words.js";
 
 export const keyAddress = id => `#ledger/key/${id}`;
 
@@ -27,6 +27,9 @@ export function author({ client, client_name, organization, mark, proposal, reco
   return h("bdi", { title: mark ? `${name} (${mark})` : name }, name, client_name && !proposal && [" (", foreign(client_name), ")"], mark && h("span.soft", `, as ${mark}`));
 }
 
+/** A value that is not text. */
+export const binaryValue = ({ bytes, sha256 }) => [`${counted(bytes, "byte")}, SHA-256 `, h("code", { title: sha256 }, hash(sha256))];
+
 /** An account that is longer than this is shown without colours, which would take long. */
 const COLOURED_MAX = 200_000;
 
@@ -40,4 +43,4 @@ export function openAccount(title, text) {
 export const suspects = caught => caught.map(it => h("p.caught", { role: "alert" }, icon("warn"), h("span", foreign(capital(it)), ". Its reply was not used.")));
 
 /** A name for a saved file, from the id of a key. */
-export const fileName = (id, end) => `${id.replace(/(%..|\W)+/g, "-").replace(/^-|-$/g, "").slice(0, 60) || "key"}-${end}.json`;
+export const fileName = (id, end, type = "json") => `${id.replace(/(%..|\W)+/g, "-").replace(/^-|-$/g, "").slice(0, 60) || "key"}-${end}.${type}`;

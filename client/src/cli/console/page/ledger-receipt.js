@@ -2,8 +2,8 @@
 
 import { call, newestOnly } from "./api.js";
 import { download, fill, foreign, h, icon } from "./dom.js";
-import { card } from "./frame.js";
-import { author, clock, day, openAccount } from "./ledger-parts.js";
+import { card, openDialog } from "./frame.js";
+import { author, binaryValue, clock, day, openAccount } from "./ledger-parts.js";
 import { capital, counted, cut, number } from "./words.js";
 
 /** The server refuses a longer file too, but only after the browser has sent it. */
@@ -40,37 +40,37 @@ export function receiptCard() {
     fill(result, h(".row", icon(symbol), h("strong", headline), h("code.end.soft.cut", { title: name }, foreign(name))), content);
   }
 
-  /** `original` is the genuine file of which this one is an altered copy. */
-  function check(file, original = null) {
+  /** The summary tells of the request's `change` with this index. `original` is the genuine file of which this one is an altered copy. */
+  function check(file, change = 0, original = null) {
     const failed = sentence => say("fails", "Nothing was checked.", file.name, h("p", foreign(sentence)));
     const tooLarge = `This file has ${number(file.size / 1e6)} MB, and a receipt has at most 64 MiB.`;
     say("waits", "Checking…", file.name);
-    newest(file.size > BYTES_MAX ? Promise.reject(new Error(tooLarge)) : call("ledger/check", file), checked => {
+    newest(file.size > BYTES_MAX ? Promise.reject(new Error(tooLarge)) : call(`ledger/check/${change}`, file), checked => {
       const hadFocus = original && document.activeElement === document.body;
       if (checked.genuine) {
-        const alter = h("button.link.small.demo-only", { onclick: async () => check(await altered(file), file) }, "Change one letter and watch it fail");
+        const alter = h("button.link.small.demo-only", { onclick: async () => check(await altered(file), change, file) }, "Change one letter and watch it fail");
         const whole = h("button.link.small.in-full", { onclick: () => openAccount("All that it proves", checked.account) }, "Read it in full");
         say(checked.in_vain ? "refused" : "genuine", `${capital(checked.headline)}.`, file.name, h("p", contents(checked)), h(".row", alter, whole));
       } else {
-        const back = original && h("button.link.small", { onclick: () => check(original) }, "Check the original again");
+        const back = original && h("button.link.small", { onclick: () => check(original, change) }, "Check the original again");
         say("fails", "This proves nothing.", file.name, h("p", foreign(`${capital(checked.reason)}.`)), back);
       }
       if (hadFocus) result.querySelector("button")?.focus();
     }, failed);
   }
 
-  /** Fetches a receipt or a disclosure, saves it and checks it. */
-  function save(kind, asked, name) {
+  /** Fetches a receipt or a disclosure of a key's change, and saves it. The card checks only the last that was asked for. */
+  function save(kind, key, { version, height, index }, name) {
     say("waits", "Fetching…", name);
-    newest(call(`ledger/${kind}`, asked), ({ text }) => {
-      download(name, text);
-      check(new File([text], name));
-    }, sentence => say("fails", `There is no ${kind}.`, name, h("p", foreign(sentence))));
+    const saved = call(`ledger/${kind}`, { key, version, height, index }).then(fetched => {
+      download(name, fetched.text);
+      return fetched;
+    });
+    saved.catch(error => openDialog(`The ${kind} was not saved`, h("p", h("code", foreign(name))), h("p", foreign(error.message))));
+    newest(saved, ({ text, change }) => check(new File([text], name), change ?? 0), sentence => say("fails", `There is no ${kind}.`, name, h("p", foreign(sentence))));
   }
 
-  const get = ({ height, index }, name) => save("receipt", { height, index }, name);
-  const disclose = (key, { version, height, index }, name) => save("disclosure", { key, version, height, index }, name);
-  return { element: frame.element, accept, get, disclose };
+  return { element: frame.element, accept, save };
 }
 
 function contents(checked) {
@@ -83,18 +83,20 @@ function contents(checked) {
 /** The start of a text that a caller chose, set apart from the page's own words. */
 const chosen = (text, most) => h("bdi.chosen", cut(text, most));
 
+const quoted = ({ text, binary }) => (binary ? h("b", binaryValue(binary)) : h("b", "“", chosen(text, 28), "”"));
+
 function held({ key, value }) {
-  return [chosen(key, 28), value === null ? " did not exist" : [" was ", h("b", "“", chosen(value, 28), "”")]];
+  return [chosen(key, 28), value === null ? " did not exist" : [" was ", quoted(value)]];
 }
 
 function sealedInput({ value, by, about }) {
-  return ["A sealed input about ", chosen(about, 28), ", which claims to be by ", chosen(by, 24), ", was ", h("b", "“", chosen(value, 28), "”")];
+  return ["A sealed input about ", chosen(about, 28), ", which claims to be by ", chosen(by, 24), ", was ", quoted(value)];
 }
 
 function asked({ author: by, call: called, first, more }) {
   const key = first.key !== undefined && chosen(first.key, 28);
   const did = called ? [" asked to ", chosen(called.text, 56), called.refused && [" in vain (", chosen(called.refused, 56), ")"]]
-    : first.value !== undefined ? [" set ", key, " to ", h("b", "“", chosen(first.value, 28), "”")]
+    : first.value !== undefined ? [" set ", key, " to ", quoted(first.value)]
     : key ? [" deleted ", key] : [" changed no key", first.other && [" (", chosen(first.other, 28), ")"]];
   return [h("b", author(by)), did, more > 0 && !called && ` and ran ${counted(more, "more operation")}`];
 }

@@ -33,8 +33,8 @@ function create() {
   const receipts = receiptCard();
   const history = historyCard({
     block: ({ height, index }) => block.show(height, index, shown.id),
-    receipt: change => receipts.get(change, fileName(shown.id, change.version ? `v${change.version}` : "deleted")),
-    disclose: change => receipts.disclose(shown.id, change, fileName(shown.id, `v${change.version}-disclosure`)),
+    receipt: change => receipts.save("receipt", shown.id, change, fileName(shown.id, change.version ? `v${change.version}` : "deleted")),
+    disclose: change => receipts.save("disclosure", shown.id, change, fileName(shown.id, `v${change.version}-disclosure`)),
     more: () => (limit < VERSIONS_MAX ? openKey(shown.id, limit * 10) : openDialog("Older versions", h("p", "The command ", h("code", "conclave history --limit 0"), " lists all versions."))),
   });
   const foot = legend();

@@ -20,6 +20,9 @@ import { named } from "./words.js";
 
 const SCREENS = [cluster, ledger, applications, members, story];
 
+/** The server sends a picture at least every few seconds. After this time without one, the page says that it is out of date. */
+const SILENCE_MS = 10_000;
+
 const state = { picture: null, board: null };
 const created = new Map();
 const byId = id => document.getElementById(id);
@@ -62,7 +65,18 @@ function onPicture(picture) {
   picture.replicas = named(picture.replicas).map(replica => ({ ...replica, since_ms: since(replica) }));
   record(state.picture, picture);
   state.picture = picture;
+  onLink(true);
   showSoon();
+}
+
+let silence = 0;
+
+/** A connection can stay open although nothing arrives, as when the tunnel to the server has died. */
+function onLink(isUp) {
+  byId("offline").hidden = isUp;
+  clearTimeout(silence);
+  // A page in the background does not listen.
+  silence = setTimeout(() => document.hidden || onLink(false), SILENCE_MS);
 }
 
 function switchTheme() {
@@ -86,4 +100,4 @@ listen("events", {
     document.body.classList.add("in-demo");
     showSoon();
   },
-}, isUp => { byId("offline").hidden = isUp; });
+}, onLink);

@@ -1,7 +1,7 @@
 // The screen "Members": the organizations with their replicas and clients, and the open proposals with their votes.
 
 import { call } from "./api.js";
-import { reader, title, votes } from "./ballot.js";
+import { identity, reader, title, votes } from "./ballot.js";
 import { foreign, h, redraw } from "./dom.js";
 import { card, legend, openDialog, verdict } from "./frame.js";
 import { capital, counted, hash, number, spelled } from "./words.js";
@@ -9,18 +9,20 @@ import { capital, counted, hash, number, spelled } from "./words.js";
 export const members = { id: "members", title: "Members", create };
 
 function create() {
-  let picture = null;
+  let [picture, last] = [null, null];
   const head = verdict();
   const [listed, proposed] = [h("ul.scrolls", { tabindex: 0, "aria-label": "Organizations" }), h(".scrolls", { tabindex: 0, role: "group", "aria-label": "Proposals" })];
-  const refusal = h("p.alarm", { role: "alert" });
-  const [organizations, proposals] = [card("organizations", listed), card("proposals", refusal, proposed)];
+  const [organizations, proposals] = [card("organizations", listed), card("proposals", proposed)];
   const cards = h(".cards", organizations.element, proposals.element);
   const foot = legend();
-  const [read, voting] = [reader(draw), new Set()];
+  const read = reader(draw);
+  /** The last attempt to approve each proposal, by its id: `{ isVoting }` or `{ refusal }`. */
+  const attempts = new Map();
   head.show("Asking the replicas…", "");
   cards.hidden = true;
 
-  function draw({ members: all, error }) {
+  function draw(reading) {
+    const { members: all, error } = (last = reading);
     cards.hidden = !all;
     if (!all) return head.show("The members cannot be shown.", error);
     const certainty = picture.proves ? "agreed" : "reported";
@@ -33,20 +35,24 @@ function create() {
     organizations.head("Organizations", all.more_clients ? `with the first ${number(all.clients.length)} clients` : "", certainty);
     redraw(listed, [all.organizations, all.replicas, all.clients], () => all.organizations.map(it => organization(it, all)));
     proposals.head("Proposals", all.owner ? "" : "To vote here, start the console with --owner.", certainty);
-    redraw(proposed, [all.proposals, all.waiting, all.closed], () => [
+    // An attempt is over when the owner's vote is seen, even if that was cast elsewhere.
+    const awaited = all.proposals.filter(it => it.not_voted.some(voter => voter.owner === all.owner));
+    for (const id of attempts.keys()) if (!awaited.some(it => it.id === id)) attempts.delete(id);
+    redraw(proposed, [all.proposals, all.waiting, all.closed, [...attempts]], () => [
       open + all.waiting.length === 0 && h("p.none.soft", "Nothing waits for a vote. An owner opens a proposal with conclave propose."),
-      all.proposals.map(it => proposal(it, voter => all.owner && voter.owner === all.owner && (() => (it.is_module ? openComparison(it, () => read(true)) : approve(it.id))))),
+      all.proposals.map(it => proposal(it, attempts.get(it.id), voter => all.owner && voter.owner === all.owner && (() => (it.is_module ? openComparison(it, () => read(true)) : approve(it.id))))),
       all.waiting.map(it => h("article", h("h3", foreign(capital(it.change))), h("p.soft", foreign(`It waits for ${it.waits_for}.`)))),
       all.closed.length > 0 && h("ul.closed", { "aria-label": "Closed proposals" }, all.closed.map(closed)),
     ]);
   }
 
   async function approve(id) {
-    // The second half of a double click would be denied, and the page would report that of a vote that counts.
-    if (voting.has(id)) return;
-    voting.add(id);
-    refusal.textContent = await call("approve", { id }).then(() => "", error => error.message);
-    voting.delete(id);
+    const note = attempt => {
+      attempts.set(id, attempt);
+      draw(last);
+    };
+    note({ isVoting: true });
+    await call("approve", { id }).catch(error => note({ refusal: error.message }));
     read(true);
   }
 
@@ -65,18 +71,18 @@ function openComparison(it, onVoted) {
   const [button, problem] = [h("button.main", "Compare and approve"), h("p.alarm", { role: "alert" })];
   const onsubmit = async event => {
     event.preventDefault();
-    [button.disabled, problem.textContent] = [true, ""];
+    [button.disabled, button.textContent, problem.textContent] = [true, "Checking…", ""];
     try {
       // sha256sum prints the file's name after the digest.
       await call("approve", { id: it.id, sha256: input.value.trim().split(/\s/)[0] });
       if (button.isConnected) dialog.close();
       onVoted();
     } catch (error) {
-      [button.disabled, problem.textContent] = [false, error.message];
+      [button.disabled, button.textContent, problem.textContent] = [false, "Compare and approve", error.message];
     }
   };
   const dialog = openDialog("Approve a module", h("form", { onsubmit },
-    h("p", title(it)),
+    h("p", title(it), h("br"), identity(it)),
     h("p.soft", "Every replica will run this code. Build it from the source that you reviewed, and paste what ", h("code", "sha256sum FILE"), " prints for your build."),
     h("label", "SHA-256 of your module", input), problem, button));
   input.focus();
@@ -95,19 +101,22 @@ function organization({ name, prefixes, quota }, { replicas, clients }) {
       own(clients).map(it => row(capital(it.role), it.role === "reader" ? "only reads" : `${calls(it.calls)}writes ${writes(it.prefix)}`, it.key))));
 }
 
-function proposal(it, approve) {
+function proposal(it, attempt, approve) {
   const afterwards = `Afterwards ${counted(it.next_n, "replica")} vote, and ${spelled(it.next_f)} may fail.`;
   const attached = it.is_module ? " Each owner compares the module with their own build." : it.has_evidence ? " Its evidence is verified before each vote." : "";
   return h("article",
     h("h3", title(it)),
+    h("p", identity(it)),
     h("p.soft", (it.replacement || it.deploy) && [foreign(capital(it.motion)), ". "], `${it.deploy ? "" : afterwards}${attached} It expires on ${day(it.expires)}.`),
     it.warnings.map(warning => h("p.alarm", foreign(`${capital(warning)}.`))),
-    votes(it, [...it.voted, ...it.not_voted], approve));
+    votes(it, [...it.voted, ...it.not_voted], approve, attempt?.isVoting),
+    attempt?.refusal && h("p.alarm.refusal", { role: "alert" }, foreign(attempt.refusal)));
 }
 
-function closed({ outcome, motion, deploy, at }) {
+function closed(it) {
+  const { outcome, motion, deploy, at } = it;
   const why = outcome === "failed" && deploy && [h("a", { href: `#applications/${deploy.application}` }, "See why"), " · "];
-  return h("li", h(why ? "b.alarm" : "b", capital(outcome)), h("bdi", capital(motion)), h("span.soft", why, day(at)));
+  return h("li", h(why ? "b.alarm" : "b", capital(outcome)), h("div", h("bdi", capital(motion)), h(".small", identity(it))), h("span.soft", why, day(at)));
 }
 
 const day = time => new Date(time).toLocaleDateString("en-GB", { day: "numeric", month: "short", year: "numeric" });

@@ -1,6 +1,6 @@
 // The card with the proof of a lie: the messages that the liar signed, side by side.
 
-import { call } from "./api.js";
+import { call, newestOnly } from "./api.js";
 import { download, fill, foreign, h, icon } from "./dom.js";
 import { card, mark } from "./frame.js";
 import { hash, number } from "./words.js";
@@ -28,17 +28,16 @@ const TYPES = {
 export function proof() {
   const [messages, foot] = [h(".messages"), h(".row.foot")];
   const { element, head } = card("proof", messages, foot);
-  let culprit = null;
+  const newest = newestOnly();
+  let shown = null;
 
-  async function show(replica) {
-    if (replica.id === culprit) return;
-    culprit = replica.id;
+  function show({ id, lied }) {
+    // Evidence that proves guilt takes the place of any other.
+    if (shown?.id === id && shown.lied === lied) return;
+    shown = { id, lied };
     head("The proof");
-    try {
-      draw(await call(`proof/${replica.id}`));
-    } catch (error) {
-      fill(messages, h("p.empty", error.message));
-    }
+    [messages, foot].forEach(part => fill(part));
+    newest(call(`proof/${id}`), draw, sentence => fill(messages, h("p.empty", sentence)));
   }
 
   function draw(found) {

@@ -17,14 +17,14 @@ export const story = { id: "story", title: "Story", exists: state => state.board
 /** A presenter's clicker sends the page keys or the arrow keys. */
 const KEYS = { ArrowLeft: -1, PageUp: -1, ArrowRight: 1, PageDown: 1 };
 
-/** For each `Scene` of demonstration.rs, a function that makes `{ element, show(state, step) }`. */
+/** For each `Scene` of demonstration.rs, a function that takes the number of a step, and makes `{ element, show(state, step) }`. */
 const SCENES = {
-  block: () => besideRing(replayOf("block")),
-  change: () => besideRing(replayOf("change")),
+  block: number => besideRing(replayOf("block", number)),
+  change: number => besideRing(replayOf("change", number)),
   charts: () => besideRing(charts()),
   exhibits: () => besideRing(exhibits()),
-  proof: () => besideRing(proofOr(firstLiar(), charts())),
-  vote: () => expulsion(proofOr(firstLiar(), charts())),
+  proof: () => besideRing(proofOr(liarOfStory, charts())),
+  vote: () => expulsion(proofOr(liarOfStory, charts())),
   comparison,
   faults: () => faults(proofOr(({ picture, board }) => picture.replicas.find(it => it.has_proof && board.replicas?.[it.id] === "lies"), charts())),
 };
@@ -48,7 +48,7 @@ function create() {
     const { steps, total, next: waiting } = state.board;
     step = steps.find(it => it.number === chosen) ?? steps.at(-1);
     const [earlier, later] = [-1, 1].map(by => steps[steps.indexOf(step) + by]);
-    if (!scenes.has(step.number)) scenes.set(step.number, SCENES[step.slide.scene]());
+    if (!scenes.has(step.number)) scenes.set(step.number, SCENES[step.slide.scene](step.number));
     const scene = scenes.get(step.number);
     if (scene.element.parentNode !== stage) fill(stage, scene.element);
     scene.show(state, step);
@@ -119,10 +119,9 @@ function besideRing(panel) {
   return { element, show };
 }
 
-/** Finds the first liar, and stays with it when the audience makes others lie later. */
-function firstLiar() {
-  let liar = null;
-  return ({ picture }) => (liar ??= picture.replicas.find(it => it.lied));
+/** The replica that lies in the story, once that is proven. It may have lost its seat since. */
+function liarOfStory({ picture, board }) {
+  return picture.liars.includes(board.liar) && { id: board.liar, lied: true };
 }
 
 function charts() {
@@ -130,9 +129,9 @@ function charts() {
   return { element: h(".cards.charts", both.map(it => it.element)), show: () => both.forEach(it => it.show()) };
 }
 
-/** The charts while the step runs, and then a replay of this kind. */
-function replayOf(kind) {
-  const [running, player] = [charts(), replay([kind])];
+/** The charts while the step runs, and then its replay, which is of this kind. */
+function replayOf(kind, number) {
+  const [running, player] = [charts(), replay([kind], number)];
   const show = (state, step) => {
     [running.element.hidden, player.element.hidden] = [Boolean(step.outcome), !step.outcome];
     if (step.outcome) player.show(state.picture);

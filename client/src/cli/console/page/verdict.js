@@ -16,6 +16,8 @@ export function sentences(picture) {
   if (replicas.every(replica => replica.state === "silent")) {
     return [[h("em.alarm", "No replica replies"), " to this console."], "Either the cluster is down, or this machine cannot reach it."];
   }
+  const vacancy = takes_writes && leaderless(picture);
+  if (vacancy) return [[h("em.alarm", vacancy.headline), `: ${votes}${needed}`], [troubles(picture)[0], vacancy.text]];
   const liars = replicas.filter(replica => replica.lied);
   if (takes_writes && liars.length > 0) {
     const who = liars.length === 1 ? foreign(cut(liars[0].short, 16)) : `${liars.length} replicas`;
@@ -32,9 +34,10 @@ export function sentences(picture) {
 }
 
 /** The verdict in a few words, for the page's header. */
-export function summary({ takes_writes, voting, replicas, view, height, protocol: name }) {
-  const words = protocol(name);
-  const writes = takes_writes ? "Writing" : takes_writes === null ? "Unknown" : "Stopped";
+export function summary(picture) {
+  const { takes_writes, voting, replicas, view, height } = picture;
+  const words = protocol(picture.protocol);
+  const writes = takes_writes ? (leaderless(picture) ? `No ${words.leader}` : "Writing") : takes_writes === null ? "Unknown" : "Stopped";
   const parts = [`${writes}: ${voting} of ${replicas.length} vote`, words.name, view !== null && `${words.view} ${view}`, height > 0 && `block ${number(height)}`];
   return parts.filter(Boolean).join(" · ");
 }
@@ -43,6 +46,19 @@ export function summary({ takes_writes, voting, replicas, view, height, protocol
 export function openAdvice({ findings }) {
   const item = ({ problem, advice }) => h("li", h("b", foreign(problem)), advice && h("p.soft", advice));
   openDialog("What an operator should do", h("ul.advice", findings.map(item)), h("code.soft", "$ conclave doctor"));
+}
+
+/**
+ * What to say if no replica is seen to lead. A quorum can still be ready then, since PBFT replaces its primary only when a
+ * write waits. Where replicas propose in turn, the next one always follows.
+ */
+function leaderless({ replicas, primary, rotates, protocol: name }) {
+  const { leader } = protocol(name);
+  const state = replicas.find(it => it.id === primary)?.state;
+  if (rotates || state === "voting") return null;
+  if (!state) return { headline: `No ${leader} leads`, text: "Nothing is lost, and writes wait until the replicas have chosen one." };
+  const headline = `The ${leader} ${{ silent: "does not reply", cut: "is cut off" }[state] ?? "does not vote"}`;
+  return { headline, text: "Nothing is lost, but the next write may wait until the others have replaced it." };
 }
 
 /** A sentence for each thing that is wrong with replicas, the gravest first. */

@@ -1,0 +1,73 @@
+//! Keeps the replay of each step of a demonstration. Replicas remember only their latest blocks and their last change of
+//! primary, and the presenter may go back to a step long afterwards.
+
+use axum::extract::{Path, State};
+use axum::routing::get;
+use axum::{Json, Router};
+use conclave_client_lib::Client;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+use tokio::sync::watch;
+
+use super::demonstration::{Board, Scene};
+use super::replay::{ReplayKind, latest};
+use super::site::{Reply, Site};
+
+/// The pause after a question to which the replicas had no notes.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// The replays by the numbers of their steps, each with the time at which it was recorded.
+#[derive(Default)]
+pub(super) struct Recordings(Mutex<BTreeMap<usize, (Instant, Value)>>);
+
+pub(super) fn routes() -> Router<Site> {
+    Router::new().route("/replay/step/{number}", get(recorded))
+}
+
+/// Replies with the replay of a step, or with `null`.
+async fn recorded(State(site): State<Site>, Path(number): Path<usize>) -> Reply {
+    let recording = site.recordings.0.lock().get(&number).cloned();
+    let Some((recorded_at, mut replay)) = recording else { return Ok(Json(Value::Null)) };
+    if let Some(age_ms) = replay["age_ms"].as_f64() {
+        replay["age_ms"] = json!(age_ms + 1000.0 * recorded_at.elapsed().as_secs_f64());
+    }
+    Ok(Json(replay))
+}
+
+impl Recordings {
+    /// Records each step that has a replay, as soon as it has its outcome. Returns when the demonstration has ended.
+    pub(super) async fn record(&self, client: &Client, mut board: watch::Receiver<Board>) {
+        loop {
+            let due = self.due(&board.borrow_and_update());
+            if let Some((number, kind)) = due {
+                match latest(client, kind).await {
+                    Ok(Some(replay)) => {
+                        drop(self.0.lock().insert(number, (Instant::now(), replay)))
+                    }
+                    Ok(None) | Err(_) => tokio::time::sleep(PAUSE).await,
+                }
+            } else if board.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// The step that has ended last, if it still lacks its replay. For an earlier one, the replicas' notes would be of
+    /// later events.
+    fn due(&self, board: &Board) -> Option<(usize, ReplayKind)> {
+        let step = board.steps.iter().rfind(|it| it.outcome.is_some())?;
+        let kind = match step.slide.scene {
+            Scene::Block => ReplayKind::Block,
+            Scene::Change => ReplayKind::Change,
+            Scene::Charts
+            | Scene::Exhibits
+            | Scene::Proof
+            | Scene::Vote
+            | Scene::Comparison
+            | Scene::Faults => return None,
+        };
+        (!self.0.lock().contains_key(&step.number)).then_some((step.number, kind))
+    }
+}
