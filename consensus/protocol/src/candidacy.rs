@@ -54,7 +54,9 @@ pub enum TransferRefusal {
     #[error("replica {0} has not caught up; try again when it is ready")]
     Behind(ReplicaId),
     /// This replica's turn comes before that of the named one, and it would keep the lead.
-    #[error("the turn of replica {0} comes first, and only release 0.8 or later passes a turn on")]
+    #[error(
+        "the turn of replica {0} comes first, and it has not reported yet that it would pass it on; try again"
+    )]
     KeepsTurn(ReplicaId),
     /// The replicas in between have lately passed their turns for this one, and do so again after so many seconds. That one is next.
     #[error(
