@@ -102,7 +102,7 @@ struct RemoveReplica {
 
 #[derive(Debug, Args)]
 struct Risks {
-    /// Says in the proposal that one organization may then run more voters than may be faulty
+    /// Says in the proposal that one organization may then run more voters than may be faulty, and so could fork the ledger alone
     #[arg(long)]
     allow_concentration: bool,
     /// Proposes even while another voter is unfit, with an address or prefix that looks wrong, or with an owner that the replica has not confirmed
