@@ -14,6 +14,7 @@ pub use crate::own_replicas::{
 };
 pub use crate::proven_height::proven_height;
 pub use crate::screening::check_unopened;
+pub use crate::secret_fields::withholding::LAST_RESORT;
 pub use crate::session_file::SessionTurn;
 pub use crate::status::{ReplicaStatus, version_3_height};
 pub use crate::stored_members::StoredMembers;

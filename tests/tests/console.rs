@@ -10,6 +10,7 @@ use conclave_protocol::protocols::Protocol;
 use conclave_tests::browser::Browser;
 use conclave_tests::cluster::{Cluster, Setup};
 use conclave_tests::{crowd, skipped, wait};
+use std::net::UdpSocket;
 use std::process::Command;
 
 use crate::view::open;
@@ -145,8 +146,15 @@ fn the_verdict_follows_a_cluster_until_it_is_down() {
     browser.until_text(".side", "3 of 4 have voted");
     browser.until_text(".names", "new primary");
     browser.inspect("change-of-primary");
+    cluster.nodes[primary].start();
+    cluster.wait_ready();
+    let second = cluster.primary();
+    cluster.nodes[second].kill();
+    cluster.conclave(0, &["--timeout", "60s", "put", "k", "v"]).succeeds();
+    let view = wait::until("a view", || page.picture()["view"].as_u64().ok_or_else(String::new));
+    browser.until_text(".replay .head", &format!("to view {view},"));
 
-    cluster.nodes[(primary + 2) % 4].kill();
+    cluster.nodes[(second + 2) % 4].kill();
     browser.until_text("h1", "Stopped to stay safe: 2 of 4 vote, and 3 are needed.");
     browser.inspect("stopped");
     browser.click("#advice");
@@ -158,6 +166,23 @@ fn the_verdict_follows_a_cluster_until_it_is_down() {
     browser.inspect("down");
     drop(page);
     until_true(&browser, "!offline.hidden");
+}
+
+#[test]
+fn a_primary_that_only_the_console_cannot_reach_is_not_called_missing() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let cluster = Cluster::start();
+    cluster.wait_owned();
+    let silent = UdpSocket::bind("127.0.0.1:0").expect("a free port");
+    let (primary, address) = (cluster.primary(), silent.local_addr().expect("it is bound"));
+    let settings = cluster.client_home(0).join("client.toml");
+    let text = std::fs::read_to_string(&settings).expect("a home");
+    std::fs::write(settings, format!("{text}\n[addresses]\n{primary} = \"{address}\"\n"))
+        .expect("our own file");
+    let page = open(&cluster);
+    browser.open(&page.url());
+    browser.until_text(".verdict p", "it may be out of reach only from here");
+    browser.until_text("#state", "Unknown: ");
 }
 
 #[test]

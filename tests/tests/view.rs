@@ -17,7 +17,8 @@ fn the_page_shows_the_cluster_and_refuses_writes_from_other_sites() {
     let shown = page.get(path);
     assert!(shown.starts_with("HTTP/1.1 200") && shown.contains("<title>Conclave"), "{shown}");
     assert!(shown.to_lowercase().contains("frame-ancestors 'none'"), "{shown}");
-    assert!(page.get("/").starts_with("HTTP/1.1 404"), "the token is missing");
+    let expired = page.get("/");
+    assert!(expired.starts_with("HTTP/1.1 404") && expired.contains("at each start"), "{expired}");
     // The request names another site, whose name resolves to this machine.
     let foreign = page.ask("GET", path, "Host: example.com\r\n", "", "\r\n\r\n");
     assert!(foreign.starts_with("HTTP/1.1 403"), "{foreign}");

@@ -19,7 +19,7 @@
 mod sample_reads;
 #[cfg(test)]
 mod tests;
-mod withholding;
+pub(crate) mod withholding;
 mod wrapping;
 
 pub use crate::screening::Wrap;

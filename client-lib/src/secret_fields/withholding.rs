@@ -23,7 +23,8 @@ const EXPLANATION_CHARACTERS_MAX: usize = 300;
 const NOT_JSON: &str = "the input is not JSON, and may hold a secret";
 
 /// The way to send an input that the client cannot vouch for.
-const LAST_RESORT: &str = "--public-input (in a URL, public_input=true) would publish it as it is";
+pub const LAST_RESORT: &str =
+    "--public-input (in a URL, public_input=true) would publish it as it is";
 
 /// An application's parser on the replicas.
 struct RemoteParser<'a> {

@@ -40,7 +40,7 @@ fn a_configuration_is_approved_and_the_newest_events_are_shown() {
     browser.open(&format!("{}#members", page.url()));
     browser.until_text(".proposals", setup);
     browser.inspect("members-configuration");
-    browser.click("[data-approve='3']");
+    super::members::approve(&browser, "article");
     browser.until_text(".closed", "onfigure the application");
     browser.click("#tabs [href='#applications']");
     browser.until_text(".emitted", setup);
@@ -364,6 +364,8 @@ fn the_form_names_its_signer_and_wraps_a_secret_for_the_chosen_readers() {
     // The form has not seen this input being typed, and so has asked for no readers.
     let bid = r#"{"bid":{"id":"acme/7","rate":918273645}}"#;
     send(&browser, bid, "bid.rate is secret");
+    send(&browser, r#"{"accept":["acme/7"],"x":1}"#, "may hold a secret; correct it");
+    assert!(!browser.text(".outcome").contains("--"), "{}", browser.text(".outcome"));
     browser.click(".samples button:nth-of-type(3)");
     browser.until_text(".secrets", "Secret: bid.rate.");
     assert_eq!(

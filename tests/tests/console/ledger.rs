@@ -143,6 +143,7 @@ fn a_key_is_found_in_the_tree_and_each_version_has_its_block_and_receipt() {
     browser.until_text("[data-key='shipment/4']", "deleted");
     browser.until_text("li:has(> [data-key='shipment/4']) + li > [data-key='shipment/5']", "5");
     browser.until_text("li:has(> [data-folder='policy/']) + li", "quay/");
+    browser.until_text("h1", "shipment/6 has changed since it was read.");
     browser.inspect("ledger-changed");
     browser.click(".ledger .actions button");
     browser.until_text("h1", "shipment/6 has one version");
@@ -155,6 +156,9 @@ fn a_key_is_found_in_the_tree_and_each_version_has_its_block_and_receipt() {
     browser.until_text(".history", "There is no key 'nothing'.");
     browser.until_text(".tree", "No key starts like this.");
     browser.inspect("ledger-mistakes");
+    transact(&cluster, 0, &["put nothing now".to_owned()]);
+    browser.click(".ledger .actions button");
+    browser.until_text("h1", "nothing has one version");
 
     let named = "join desk acme; owner 0 clients add desk/client.join --role writer --prefix acme/ --name billing
         conclave --home desk put acme/7 paid";
@@ -220,6 +224,18 @@ fn each_receipt_that_is_asked_for_is_saved_and_its_summary_is_of_the_chosen_vers
     drop(frozen);
     until_true(&browser, "String(Object.keys(saved).sort()) === 'k-v1.json,k-v2.json,k-v3.json'");
     browser.until_text(".result", "set k to “two” and ran 3 more operations");
+
+    transact(&cluster, 0, &["put d first", "del d", "put d second"].map(str::to_owned));
+    go(&browser, "#ledger/key/d");
+    browser.until_text("h1", "d has one version");
+    browser.click(".earlier button");
+    for (row, value) in [("first", "second"), ("last", "first")] {
+        browser.click(&format!("tbody:{row}-of-type tr:last-child .get"));
+        browser.until_text(".result", &format!("set d to “{value}”"));
+    }
+    drop(page);
+    browser.click(".get");
+    browser.until_text("dialog", "The receipt was not saved");
 }
 
 #[test]

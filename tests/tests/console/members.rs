@@ -3,9 +3,10 @@
 use conclave_tests::browser::Browser;
 use conclave_tests::cluster::{Cluster, Setup};
 use conclave_tests::page::Page;
+use conclave_tests::traitor::Attack;
 use conclave_tests::{binaries, command, wait};
 
-use super::{count, until_true};
+use super::{ESCAPE, count, until_true};
 
 #[test]
 fn an_owner_approves_a_proposal_on_the_page_and_prefixes_stay_text() {
@@ -29,14 +30,15 @@ fn an_owner_approves_a_proposal_on_the_page_and_prefixes_stay_text() {
         if proposed.stdout.is_empty() { Err(proposed.stderr) } else { Ok(proposed.stdout) }
     });
     as_owner(1, &["approve", id.trim()]).succeeds();
-    let view = ["view", "--listen", "127.0.0.1:0", "--owner", &owner(2)];
-    let page = Page::of(&view, Some(&cluster.client_home(0)));
-    browser.open(&format!("{}#members", page.url()));
+    let _page = open_as_owner(&browser, &cluster, 2);
     browser.until_text("h1", "one proposal waits for votes");
     browser.until_text(".ballot", "One more passes it.");
     assert_eq!(count(&browser, "[data-approve]"), 1, "only this owner's vote has a button");
     browser.inspect("members");
     browser.click("[data-approve='2']");
+    browser.until_text("dialog", "This casts the vote of initech.");
+    browser.inspect("members-approval");
+    browser.click("dialog .main");
     browser.until_text("h1", "Five organizations share this ledger, and no proposal is open.");
     browser.until_text(".organizations", "<img src=x>");
     browser.until_text(".closed", "Passed");
@@ -45,7 +47,7 @@ fn an_owner_approves_a_proposal_on_the_page_and_prefixes_stay_text() {
 }
 
 #[test]
-fn a_warning_or_a_voter_that_is_down_keeps_the_page_from_voting_and_it_says_so_at_that_proposal() {
+fn a_warning_or_a_voter_that_is_down_keeps_the_page_from_voting() {
     let Some(browser) = Browser::start(1280, 720) else { return };
     let mut cluster = Cluster::start_with(&Setup { replicas: 5, ..Setup::default() });
     cluster.wait_owned();
@@ -57,26 +59,24 @@ fn a_warning_or_a_voter_that_is_down_keeps_the_page_from_voting_and_it_says_so_a
         propose(&["remove-replica", "3"]),
     ];
     let [odd, removal] = ids.each_ref().map(|id| format!("article:has([title^='{id}'])"));
-    let owner = cluster.nodes[1].home.join("owner");
-    let view = ["view", "--listen", "127.0.0.1:0", "--owner", &owner.to_string_lossy()];
-    let page = Page::of(&view, Some(&cluster.client_home(0)));
-    browser.open(&format!("{}#members", page.url()));
+    let _page = open_as_owner(&browser, &cluster, 1);
     let identity = format!("Proposal {}, about replica 3 of umbrella", &ids[1][..16]);
     browser.until_text(&removal, &identity);
 
-    browser.click(&format!("{odd} [data-approve]"));
-    browser.until_text(
-        &format!("{odd} .refusal"),
-        "No vote was cast, since a prefix is not a pattern",
-    );
-    browser.until_text(&odd, &format!("conclave approve {}", &ids[0][..16]));
+    approve(&browser, &odd);
+    browser.until_text("dialog", "No vote was cast. A prefix is not a pattern");
+    browser.until_text("dialog", &format!("conclave approve {}", &ids[0][..16]));
+    browser.press(ESCAPE);
 
     cluster.nodes[4].kill();
-    browser.click(&format!("{removal} [data-approve]"));
-    browser.until_text(&removal, "Checking…");
-    assert_eq!(count(&browser, &format!("{removal} :is(.refusal, [data-approve])")), 0);
-    browser.until_text(&format!("{removal} .refusal"), "Replica 4 is down");
-    assert!(!browser.text(".proposals").contains("--force"));
+    approve(&browser, &removal);
+    browser.until_text("dialog .main", "Checking…");
+    assert_eq!(browser.text("dialog .alarm"), "");
+    // The refusal brings the dialog back.
+    browser.press(ESCAPE);
+    browser.until_text("dialog[open]", "No vote was cast. Replica 4 is down");
+    browser.until_text("dialog", &identity);
+    assert!(!browser.text("dialog").contains("--force"));
     browser.inspect("members-refused");
     let open = cluster.conclave(0, &["proposals", "-w", "json"]).succeeds().json();
     let votes = [0, 1].map(|it| open["proposals"][it]["voted"].as_array().map(Vec::len));
@@ -84,9 +84,9 @@ fn a_warning_or_a_voter_that_is_down_keeps_the_page_from_voting_and_it_says_so_a
 
     cluster.nodes[4].start();
     cluster.wait_ready();
-    browser.click(&format!("{removal} [data-approve]"));
+    browser.click("dialog .main");
     browser.until_text(&removal, "approved it");
-    until_true(&browser, "document.querySelectorAll('.refusal').length === 1");
+    until_true(&browser, "!dialog.open");
     for id in [2, 4] {
         cluster.owner(id, &["approve", &ids[1]]).succeeds();
     }
@@ -94,4 +94,38 @@ fn a_warning_or_a_voter_that_is_down_keeps_the_page_from_voting_and_it_says_so_a
     browser.until_text("h1", "one proposal waits");
     browser.until_text(".verdict p", "of the 4 voting replicas");
     browser.until_text(".closed", &identity);
+}
+
+#[test]
+fn the_page_does_not_vote_on_evidence_that_proves_no_guilt() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let mut cluster = Cluster::start_with(&Setup { replicas: 5, ..Setup::default() });
+    cluster.wait_owned();
+    cluster.nodes[4].stop();
+    cluster.nodes[4].start_as_traitor(Attack::Checkpoints);
+    let file = cluster.scratch("evidence").to_string_lossy().into_owned();
+    wait::until("evidence against the traitor", || {
+        cluster.conclave(0, &["--timeout", "60s", "put", "k", "v"]).succeeds();
+        let fetched = cluster.conclave(0, &["evidence", "get", "4", "--out", &file]);
+        if fetched.code == 0 { Ok(()) } else { Err(fetched.stderr) }
+    });
+    cluster.owner(0, &["propose", "remove-replica", "4", "--evidence", &file]).succeeds();
+    let _page = open_as_owner(&browser, &cluster, 1);
+    approve(&browser, "article");
+    browser.until_text("dialog", "No vote was cast. The evidence proves no guilt");
+}
+
+/// Opens the screen with the key of this replica's owner.
+fn open_as_owner(browser: &Browser, cluster: &Cluster, replica: usize) -> Page {
+    let owner = cluster.nodes[replica].home.join("owner");
+    let view = ["view", "--listen", "127.0.0.1:0", "--owner", &owner.to_string_lossy()];
+    let page = Page::of(&view, Some(&cluster.client_home(0)));
+    browser.open(&format!("{}#members", page.url()));
+    page
+}
+
+/// Approves the proposal that this selector finds.
+pub(super) fn approve(browser: &Browser, proposal: &str) {
+    browser.click(&format!("{proposal} [data-approve]"));
+    browser.click("dialog .main");
 }

@@ -22,6 +22,7 @@ const FILES: &[(&str, &str)] = embed![
     "applications-versions.js",
     "applications.css",
     "applications.js",
+    "approval.js",
     "ballot.js",
     "chain.js",
     "charts.js",

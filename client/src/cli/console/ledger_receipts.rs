@@ -42,6 +42,9 @@ struct Wanted {
     key: Option<String>,
     /// `None` for a deletion.
     version: Option<u64>,
+    /// How often the request wrote this version again afterwards.
+    #[serde(default)]
+    later: usize,
 }
 
 /// Replies with the `text` of a receipt, and with the index of the wanted `change` among those of its request.
@@ -51,7 +54,9 @@ async fn fetch(State(site): State<Site>, Json(wanted): Json<Wanted>) -> Reply {
     let change =
         wanted.key.as_deref().map(from_id).zip(receipt.request()).and_then(|(key, receipt)| {
             let changed = changes(&receipt.request, &receipt.result);
-            changed.iter().position(|it| it.0 == key && it.1.version() == wanted.version)
+            let is_wanted =
+                |at: &usize| changed[*at].0 == key && changed[*at].1.version() == wanted.version;
+            (0..changed.len()).filter(is_wanted).nth_back(wanted.later)
         });
     Ok(Json(json!({"text": receipt.to_portable_json(), "change": change})))
 }

@@ -5,6 +5,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use conclave_client_lib::Client;
 use conclave_crypto::Digest;
+use conclave_protocol::evidence::EvidenceVerdict;
 use conclave_protocol::governance::{
     self, ClientRow, Closed, Motion, Operation, Overview, Proposal, Seating,
 };
@@ -14,6 +15,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
+use super::ledger::text;
 use super::site::{Owner, Reply, Site};
 use crate::cli::governance::any_proposal::AnyProposal;
 use crate::cli::governance::{
@@ -55,7 +57,7 @@ async fn members(State(site): State<Site>) -> Reply {
         )
     });
     let organizations = state.organizations.iter().map(|(name, organization)| {
-        let prefixes = organization.prefixes.iter().map(|it| String::from_utf8_lossy(it));
+        let prefixes = organization.prefixes.iter().map(|it| text(it));
         json!({ "name": name, "prefixes": prefixes.collect::<Vec<_>>(), "quota": organization.quota })
     });
     let extended =
@@ -85,18 +87,25 @@ async fn members(State(site): State<Site>) -> Reply {
 async fn approve(State(site): State<Site>, Json(Approval { id, sha256 }): Json<Approval>) -> Reply {
     let Owner { client, .. } = &**site.owner.as_ref().ok_or("this console has no owner's key")?;
     let voted = async {
-        if let Some(warning) = check(client, id, &sha256).await?.first() {
+        // The checks only read, so no vote is in doubt if one of them times out.
+        let checked = check(client, id, &sha256).await;
+        if let Some(warning) = checked.map_err(|it| Failure { is_unknown: false, ..it })?.first() {
             return Err(Failure::invalid(format!(
-                "no vote was cast, since {warning}; to vote all the same, run `conclave approve {}`",
+                "{warning}; to vote all the same, run `conclave approve {}`",
                 proposal_report::short(&id)
             )));
         }
         ask::send(client, &Operation::Approve(id)).await
     };
-    Ok(Json(json!({ "height": voted.await.map_err(|failure| failure.message)?.height.0 })))
+    Ok(Json(match voted.await {
+        Ok(governed) => json!({ "height": governed.height.0 }),
+        Err(Failure { message, is_unknown, .. }) => {
+            json!({ "error": message, "is_unknown": is_unknown })
+        }
+    }))
 }
 
-/// Makes the checks of `conclave approve`, and returns its warnings.
+/// Makes the checks of `conclave approve`, and returns what it would warn of.
 async fn check(client: &Client, id: Digest, sha256: &str) -> Result<Vec<String>, Failure> {
     let overview = ask::overview(client).await?;
     let extended = ask::extended_proposals(client, &overview).await?;
@@ -108,9 +117,7 @@ async fn check(client: &Client, id: Digest, sha256: &str) -> Result<Vec<String>,
         }
     };
     if proposal.motion.module().is_some_and(|it| !it.to_string().eq_ignore_ascii_case(sha256)) {
-        return Err(Failure::invalid(
-            "your module is not the proposed one: its SHA-256 differs, so no vote was cast",
-        ));
+        return Err(Failure::invalid("your module is not the proposed one: its SHA-256 differs"));
     }
     if matches!(proposal.motion, Motion::Recover { .. }) {
         return Err(Failure::invalid(
@@ -123,7 +130,12 @@ async fn check(client: &Client, id: Digest, sha256: &str) -> Result<Vec<String>,
             "the application takes over rows; vote with `conclave approve`, which shows them",
         ));
     }
-    Ok(vote.warnings)
+    // A correct replica whose ledger was replaced leaves evidence too.
+    let verdict = vote.proven.map(|it| it.accusation.verdict());
+    let doubt = verdict
+        .filter(|it| *it != EvidenceVerdict::Guilty)
+        .map(|verdict| format!("the evidence proves no guilt: its verdict is “{verdict}”"));
+    Ok(doubt.into_iter().chain(vote.warnings).collect())
 }
 
 fn proposal(client: &Client, overview: &Overview, proposal: AnyProposal<'_>) -> Value {
@@ -173,7 +185,7 @@ fn client_row(ClientRow { entry, .. }: &ClientRow, calls: Option<&BTreeSet<Strin
         "key": entry.key,
         "organization": entry.organization,
         "role": format!("{:?}", entry.role).to_lowercase(),
-        "prefix": String::from_utf8_lossy(&entry.prefix),
+        "prefix": text(&entry.prefix),
         "calls": calls,
     })
 }

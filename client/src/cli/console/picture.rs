@@ -46,11 +46,13 @@ pub(super) fn picture(
     let diagnosis = examine(cluster);
     let faults = Faults::tolerated_by(cluster.protocol.name());
     let states: Vec<AgreementState> = cluster.rows.iter().map(|row| state(cluster, row)).collect();
-    let connected = Connectivity::new(cluster.rows, faults).group(|_, status| status.engine.normal);
+    let connectivity = Connectivity::new(cluster.rows, faults);
+    let connected = connectivity.group(|_, status| status.engine.normal);
     let voting = states.iter().filter(|state| **state == AgreementState::Voting).count();
     let replicas =
         cluster.rows.iter().zip(states).map(|(row, state)| replica(cluster, row, state, proofs));
     let leading = leading(cluster);
+    let primary = cluster.rows.iter().find(|row| leading.is_some_and(|it| it.0 == row.member.id));
     json!({
         "name": name,
         "protocol": cluster.protocol.name(),
@@ -61,6 +63,7 @@ pub(super) fn picture(
         "voting": connected.unwrap_or(voting.min(cluster.sizes.quorum() - 1)),
         "takes_writes": diagnosis.takes_writes,
         "primary": leading.map(|(primary, _)| primary.0),
+        "others_reach_primary": primary.is_some_and(|row| connectivity.is_reached_by_others(row)),
         "view": leading.map(|(_, view)| view),
         "height": cluster.height(),
         "time_ms": cluster.now_ms,

@@ -15,7 +15,10 @@ use super::demonstration::{Board, Scene};
 use super::replay::{ReplayKind, latest};
 use super::site::{Reply, Site};
 
-/// The pause after a question to which the replicas had no notes.
+/// For so many questions, a block is passed over if a slow replica has no notes of it yet.
+const PICKY_QUESTIONS: u32 = 10;
+
+/// The pause between two questions for one step.
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// The replays by the numbers of their steps, each with the time at which it was recorded.
@@ -39,14 +42,18 @@ async fn recorded(State(site): State<Site>, Path(number): Path<usize>) -> Reply 
 impl Recordings {
     /// Records each step that has a replay, as soon as it has its outcome. Returns when the demonstration has ended.
     pub(super) async fn record(&self, client: &Client, mut board: watch::Receiver<Board>) {
+        let mut questions = 0;
         loop {
             let due = self.due(&board.borrow_and_update());
             if let Some((number, kind)) = due {
-                match latest(client, kind).await {
-                    Ok(Some(replay)) => {
-                        drop(self.0.lock().insert(number, (Instant::now(), replay)))
+                questions += 1;
+                let replay = latest(client, kind).await.ok().flatten();
+                match replay.filter(|it| questions > PICKY_QUESTIONS || has_every_vote(it)) {
+                    Some(replay) => {
+                        self.0.lock().insert(number, (Instant::now(), replay));
+                        questions = 0;
                     }
-                    Ok(None) | Err(_) => tokio::time::sleep(PAUSE).await,
+                    None => tokio::time::sleep(PAUSE).await,
                 }
             } else if board.changed().await.is_err() {
                 return;
@@ -70,4 +77,10 @@ impl Recordings {
         };
         (!self.0.lock().contains_key(&step.number)).then_some((step.number, kind))
     }
+}
+
+/// Whether each replica that votes has reported its vote, if the replay is of a block.
+fn has_every_vote(replay: &Value) -> bool {
+    let reported = replay["voted_us"].as_object().map(|it| it.len() as u64);
+    reported.is_none() || reported >= replay["cluster"]["voting"].as_u64()
 }

@@ -42,6 +42,10 @@ use crate::cli::output::Failure;
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
      img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
+/// The reply to a path without the token.
+const EXPIRED: &str =
+    "this address changes at each start; open the one that the command has printed\n";
+
 /// The most open connections. A browser opens six.
 const CONNECTIONS_MAX: usize = 256;
 
@@ -129,6 +133,7 @@ impl Page {
         let router = Router::new()
             .route(&format!("/{token}/"), get(assets::index))
             .nest(&format!("/{token}"), routes())
+            .fallback(async || (StatusCode::NOT_FOUND, EXPIRED))
             .layer(middleware::from_fn(guard))
             .with_state(site.clone());
         let connections_max = fitting_connections(CONNECTIONS_MAX, open_files_max());

@@ -57,7 +57,7 @@ impl Decryption {
     /// Words for the rows that have this flaw.
     pub(crate) fn rows_with(&self, flaw: Flaw) -> String {
         let why = match self {
-            Self { decrypt: false, .. } => "--decrypt was not given",
+            Self { decrypt: false, .. } => "only a command with --decrypt opens them",
             Self { only_seal, .. } if only_seal.is_empty() => "this home cannot decrypt them",
             Self { .. } => "--only-seal excludes them or this home cannot decrypt them",
         };

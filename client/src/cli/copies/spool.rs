@@ -183,7 +183,7 @@ impl Spool {
             let spoils_several = sheet.settle().map_err(|it| self.options.failed(&it))?;
             if spoils_several && !self.options.allows_incomplete {
                 return Err(Failure::new(ExitCode::Error, format!(
-                    "{TOO_WIDE}; export fewer keys or a .jsonl file, or leave those fields in the column value with --accept-incomplete"
+                    "{TOO_WIDE}; export fewer keys\nor export a .jsonl file, or leave those fields in the column value with --accept-incomplete"
                 )));
             }
             Ok(self)

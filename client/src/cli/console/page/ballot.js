@@ -40,9 +40,9 @@ export function identity({ id, concerns }) {
 
 /**
  * The count of a proposal's votes and a tile for each of `voters`. `approve(voter)` returns the function that casts
- * that voter's vote, if this page can. `isVoting` says that this vote is being checked or sent.
+ * that voter's vote, if this page can.
  */
-export function votes({ voted, proposed_by, quorum }, voters, approve, isVoting = false) {
+export function votes({ voted, proposed_by, quorum }, voters, approve) {
   const has = (list, voter) => list.some(it => it.replica === voter.replica);
   const tile = voter => {
     const [hasVoted, cast] = [has(voted, voter), approve(voter)];
@@ -50,8 +50,7 @@ export function votes({ voted, proposed_by, quorum }, voters, approve, isVoting 
     const label = `Approve as ${voter.organization}`;
     return h(hasVoted ? "li.cast" : "li", hasVoted && icon("check"),
       h("div", h("b.cut", { title: voter.organization }, foreign(voter.organization)), h("span.soft", state)),
-      !hasVoted && cast && (isVoting ? h("span.end.running", { role: "status" }, "Checking…")
-        : h("button.end", { onclick: cast, "aria-label": label, "data-approve": voter.replica }, "Approve")));
+      !hasVoted && cast && h("button.end", { onclick: cast, "aria-label": label, "data-approve": voter.replica }, "Approve"));
   };
   const missing = quorum - voted.length;
   const rest = missing > 0 ? `${capital(spelled(missing))} more ${missing === 1 ? "passes" : "pass"} it.` : "Any approval passes it.";

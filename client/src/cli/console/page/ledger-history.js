@@ -12,9 +12,12 @@ const NARROW_MAX = 22;
 /** The element for each `DifferenceKind` of difference.rs. */
 const PARTS = { same: "span", new: "ins", removed: "del" };
 
+/** A key in a headline. */
+export const keyName = ({ text }) => h("em", foreign(cut(text, 24)));
+
 /** The headline and the text below it. */
 export function historyVerdict({ text, version, versions, gap, earlier, mark: kind }) {
-  const key = h("em", foreign(cut(text, 24)));
+  const key = keyName({ text });
   const has = `${spelled(version)} version${version === 1 ? "" : "s"}`;
   const receipts = kind === "proven" ? "Each version has a receipt that proves it to anybody, offline." : `This is ${kind}, not proven.`;
   const deleted = earlier?.changes[0];
@@ -45,10 +48,18 @@ export function historyCard(on) {
     const note = version > 1 && oldest < version ? `The versions run from ${number(version)} to ${number(oldest)} without a gap.` : null;
     frame.head("History", note, version === 0 ? earlier?.mark : history.mark);
     fill(notes, suspects(history.suspects), history.seal && padlock(history.seal));
+    const all = [...versions, ...earlier?.changes ?? []];
+    // A transaction that deletes a key and creates it again writes one version twice.
+    const seen = new Map();
+    for (const change of all) {
+      const place = String([change.height, change.index, change.version]);
+      change.later = seen.get(place) ?? 0;
+      seen.set(place, change.later + 1);
+    }
     const rows = changes => changes.map(change => row(history.id, change, hasReceipts));
     const older = h("tbody", { hidden: version > 0 }, rows(earlier?.changes ?? []));
     const titles = ["Version", "Value", "Written by", "Ledger time, UTC", "Block", hasReceipts && "Receipt"].filter(Boolean);
-    const isWide = [...versions, ...earlier?.changes ?? []].some(({ value }) => value?.binary || value?.text.length > NARROW_MAX);
+    const isWide = all.some(({ value }) => value?.binary || value?.text.length > NARROW_MAX);
     fill(list, h(isWide ? "table.wide" : "table", h("thead", h("tr", titles.map(title => h("th", { scope: "col" }, title)))), h("tbody", rows(versions)), older));
     if (history.value !== null) {
       // The mark of the history does not cover a value that was read from the state.
@@ -77,8 +88,9 @@ export function historyCard(on) {
     const reveal = h("button.link", { "aria-expanded": "false", onclick: () => {
       older.hidden = !older.hidden;
       reveal.ariaExpanded = String(!older.hidden);
+      reveal.firstChild.data = older.hidden ? "Show" : "Hide";
       older.firstChild.scrollIntoView({ block: "nearest" });
-    } }, `Show ${count === 1 && !more ? "its" : "the"} ${counted(changes.length - count, "version")}`);
+    } }, "Show", ` ${count === 1 && !more ? "its" : "the"} ${counted(changes.length - count, "version")}`);
     const subject = version === 0 ? "The key" : "An earlier key of this name";
     const block = h("a", { href: blockAddress(changes[0].height) }, `block ${number(changes[0].height)}`);
     return [`${subject} was deleted in `, block, ". ", version > 0 && reveal, h("br"), h("span.soft.small", certainty)];

@@ -60,9 +60,9 @@ export function receiptCard() {
   }
 
   /** Fetches a receipt or a disclosure of a key's change, and saves it. The card checks only the last that was asked for. */
-  function save(kind, key, { version, height, index }, name) {
+  function save(kind, key, { version, height, index, later }, name) {
     say("waits", "Fetching…", name);
-    const saved = call(`ledger/${kind}`, { key, version, height, index }).then(fetched => {
+    const saved = call(`ledger/${kind}`, { key, version, height, index, later }).then(fetched => {
       download(name, fetched.text);
       return fetched;
     });
@@ -98,7 +98,7 @@ function asked({ author: by, call: called, first, more }) {
   const did = called ? [" asked to ", chosen(called.text, 56), called.refused && [" in vain (", chosen(called.refused, 56), ")"]]
     : first.value !== undefined ? [" set ", key, " to ", quoted(first.value)]
     : key ? [" deleted ", key] : [" changed no key", first.other && [" (", chosen(first.other, 28), ")"]];
-  return [h("b", author(by)), did, more > 0 && !called && ` and ran ${counted(more, "more operation")}`];
+  return [h("b", author(by)), did, more > 0 && !called && ` and ran ${counted(more, "more operation")}, which the receipt also shows,`];
 }
 
 /** A copy of a receipt in which the last letter or digit of the request's first line is another one. */

@@ -7,7 +7,7 @@ import { call, listen, newestOnly } from "./api.js";
 import { download, h, icon } from "./dom.js";
 import { legend, openDialog, verdict } from "./frame.js";
 import { blockCard } from "./ledger-block.js";
-import { historyCard, historyVerdict } from "./ledger-history.js";
+import { historyCard, historyVerdict, keyName } from "./ledger-history.js";
 import { keyTree } from "./ledger-keys.js";
 import { blockAddress, fileName } from "./ledger-parts.js";
 import { receiptCard } from "./ledger-receipt.js";
@@ -20,12 +20,12 @@ const [VERSIONS, VERSIONS_MAX] = [100, 10_000];
 const INVITATION = ["The ledger keeps every version of every key.", "Choose a key to see who changed it and when, and that no version is missing."];
 
 function create() {
-  let [picture, address, shown, limit, command] = [null, null, null, VERSIONS, ""];
+  let [picture, address, asked, shown, limit, command] = [null, null, null, null, VERSIONS, ""];
   const save = h("button", { hidden: true, onclick: saveHistory }, icon("down"), "Download history");
   let stopFollowing = null;
-  const again = h("button", { hidden: true, onclick: () => openKey(shown.id) }, "Show the new change");
+  const again = h("button", { hidden: true, onclick: () => openKey(asked) }, "Read it again");
   const head = verdict(again, save);
-  const tree = keyTree(() => openKey(shown?.id ?? address.slice("key/".length)));
+  const tree = keyTree(() => openKey(asked));
   const block = blockCard(height => {
     if (location.hash === blockAddress(height)) block.show(height);
     else location.hash = blockAddress(height);
@@ -69,13 +69,23 @@ function create() {
   function follow() {
     let [links, hasMissed] = [0, false];
     const changes = ({ revision, keys, missed }) => {
-      if (missed || hasMissed) tree.reset();
+      if (missed || hasMissed) {
+        tree.reset();
+        outdate("may have changed");
+      }
       hasMissed = false;
       tree.apply(revision, keys);
-      if (keys.some(key => key.id === shown?.id && key.version !== shown.version)) again.hidden = false;
+      if (keys.some(key => key.id === shown?.id && key.version !== shown.version)) outdate("has changed");
     };
     tree.reset();
     stopFollowing = listen("ledger/changes", { changes }, () => { hasMissed = links++ > 0; });
+  }
+
+  /** Takes back the verdict about the key that is shown. */
+  function outdate(how) {
+    if (!shown) return;
+    head.show([keyName(shown), ` ${how} since it was read.`], "The history below shows it as it was then.");
+    again.hidden = false;
   }
 
   function openBlock(height) {
@@ -84,7 +94,7 @@ function create() {
   }
 
   function openKey(id, versions = VERSIONS) {
-    [shown, limit, save.hidden, again.hidden] = [null, versions, true, true];
+    [asked, shown, limit, save.hidden, again.hidden] = [id, null, versions, true, true];
     history.say("Reading the history…");
     newest(call("ledger/history", { key: id, limit }), read => {
       [shown, save.hidden] = [read, false];
@@ -97,6 +107,7 @@ function create() {
     }, sentence => {
       head.show(...INVITATION);
       history.say(sentence);
+      again.hidden = false;
       tree.select(null);
     });
   }

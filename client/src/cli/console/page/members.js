@@ -1,28 +1,25 @@
 // The screen "Members": the organizations with their replicas and clients, and the open proposals with their votes.
 
-import { call } from "./api.js";
+import { openApproval } from "./approval.js";
 import { identity, reader, title, votes } from "./ballot.js";
 import { foreign, h, redraw } from "./dom.js";
-import { card, legend, openDialog, verdict } from "./frame.js";
+import { card, legend, verdict } from "./frame.js";
 import { capital, counted, hash, number, spelled } from "./words.js";
 
 export const members = { id: "members", title: "Members", create };
 
 function create() {
-  let [picture, last] = [null, null];
+  let picture = null;
   const head = verdict();
   const [listed, proposed] = [h("ul.scrolls", { tabindex: 0, "aria-label": "Organizations" }), h(".scrolls", { tabindex: 0, role: "group", "aria-label": "Proposals" })];
   const [organizations, proposals] = [card("organizations", listed), card("proposals", proposed)];
   const cards = h(".cards", organizations.element, proposals.element);
   const foot = legend();
   const read = reader(draw);
-  /** The last attempt to approve each proposal, by its id: `{ isVoting }` or `{ refusal }`. */
-  const attempts = new Map();
   head.show("Asking the replicas…", "");
   cards.hidden = true;
 
-  function draw(reading) {
-    const { members: all, error } = (last = reading);
+  function draw({ members: all, error }) {
     cards.hidden = !all;
     if (!all) return head.show("The members cannot be shown.", error);
     const certainty = picture.proves ? "agreed" : "reported";
@@ -35,25 +32,12 @@ function create() {
     organizations.head("Organizations", all.more_clients ? `with the first ${number(all.clients.length)} clients` : "", certainty);
     redraw(listed, [all.organizations, all.replicas, all.clients], () => all.organizations.map(it => organization(it, all)));
     proposals.head("Proposals", all.owner ? "" : "To vote here, start the console with --owner.", certainty);
-    // An attempt is over when the owner's vote is seen, even if that was cast elsewhere.
-    const awaited = all.proposals.filter(it => it.not_voted.some(voter => voter.owner === all.owner));
-    for (const id of attempts.keys()) if (!awaited.some(it => it.id === id)) attempts.delete(id);
-    redraw(proposed, [all.proposals, all.waiting, all.closed, [...attempts]], () => [
+    redraw(proposed, [all.proposals, all.waiting, all.closed], () => [
       open + all.waiting.length === 0 && h("p.none.soft", "Nothing waits for a vote. An owner opens a proposal with conclave propose."),
-      all.proposals.map(it => proposal(it, attempts.get(it.id), voter => all.owner && voter.owner === all.owner && (() => (it.is_module ? openComparison(it, () => read(true)) : approve(it.id))))),
+      all.proposals.map(it => proposal(it, voter => all.owner && voter.owner === all.owner && (() => openApproval(it, voter, () => read(true))))),
       all.waiting.map(it => h("article", h("h3", foreign(capital(it.change))), h("p.soft", foreign(`It waits for ${it.waits_for}.`)))),
       all.closed.length > 0 && h("ul.closed", { "aria-label": "Closed proposals" }, all.closed.map(closed)),
     ]);
-  }
-
-  async function approve(id) {
-    const note = attempt => {
-      attempts.set(id, attempt);
-      draw(last);
-    };
-    note({ isVoting: true });
-    await call("approve", { id }).catch(error => note({ refusal: error.message }));
-    read(true);
   }
 
   function show(state) {
@@ -63,29 +47,6 @@ function create() {
   }
 
   return { element: h(".screen.members", head.element, cards, foot.element), show };
-}
-
-/** Votes for a module once the owner has named its SHA-256, so that nobody reviews one program and approves another. */
-function openComparison(it, onVoted) {
-  const input = h("input", { name: "sha256", autocomplete: "off", spellcheck: "false", required: true });
-  const [button, problem] = [h("button.main", "Compare and approve"), h("p.alarm", { role: "alert" })];
-  const onsubmit = async event => {
-    event.preventDefault();
-    [button.disabled, button.textContent, problem.textContent] = [true, "Checking…", ""];
-    try {
-      // sha256sum prints the file's name after the digest.
-      await call("approve", { id: it.id, sha256: input.value.trim().split(/\s/)[0] });
-      if (button.isConnected) dialog.close();
-      onVoted();
-    } catch (error) {
-      [button.disabled, button.textContent, problem.textContent] = [false, "Compare and approve", error.message];
-    }
-  };
-  const dialog = openDialog("Approve a module", h("form", { onsubmit },
-    h("p", title(it), h("br"), identity(it)),
-    h("p.soft", "Every replica will run this code. Build it from the source that you reviewed, and paste what ", h("code", "sha256sum FILE"), " prints for your build."),
-    h("label", "SHA-256 of your module", input), problem, button));
-  input.focus();
 }
 
 function organization({ name, prefixes, quota }, { replicas, clients }) {
@@ -101,7 +62,7 @@ function organization({ name, prefixes, quota }, { replicas, clients }) {
       own(clients).map(it => row(capital(it.role), it.role === "reader" ? "only reads" : `${calls(it.calls)}writes ${writes(it.prefix)}`, it.key))));
 }
 
-function proposal(it, attempt, approve) {
+function proposal(it, approve) {
   const afterwards = `Afterwards ${counted(it.next_n, "replica")} vote, and ${spelled(it.next_f)} may fail.`;
   const attached = it.is_module ? " Each owner compares the module with their own build." : it.has_evidence ? " Its evidence is verified before each vote." : "";
   return h("article",
@@ -109,8 +70,7 @@ function proposal(it, attempt, approve) {
     h("p", identity(it)),
     h("p.soft", (it.replacement || it.deploy) && [foreign(capital(it.motion)), ". "], `${it.deploy ? "" : afterwards}${attached} It expires on ${day(it.expires)}.`),
     it.warnings.map(warning => h("p.alarm", foreign(`${capital(warning)}.`))),
-    votes(it, [...it.voted, ...it.not_voted], approve, attempt?.isVoting),
-    attempt?.refusal && h("p.alarm.refusal", { role: "alert" }, foreign(attempt.refusal)));
+    votes(it, [...it.voted, ...it.not_voted], approve));
 }
 
 function closed(it) {

@@ -21,7 +21,7 @@ const NAMED_MAX = 16;
 /** The time between two questions for a replay while there is none. */
 const RETRY_MS = 1500;
 
-/** The time for which a replay that is over stays, before one of a newer block takes its place. */
+/** The time for which a replay that is over stays, before a newer one takes its place. */
 const STAY_MS = 5000;
 
 /**
@@ -51,8 +51,8 @@ export function replay(kinds, step = null) {
     // A step of the story keeps its replay. The screen "Cluster" shows today's members.
     const members = ({ replicas }) => String(replicas.map(it => it.id));
     if (switcher && shown && members(shown.cluster) !== members(next)) choose(kind);
-    const isOver = switcher && kind === "block" && now >= 1 && performance.now() - pausedAt > STAY_MS;
-    const isDue = !shown || (isOver && next.height > shown.cluster.height);
+    const isOver = switcher && now >= 1 && performance.now() - pausedAt > STAY_MS;
+    const isDue = !shown || (isOver && (kind === "block" ? next.height > shown.cluster.height : next.view !== shown.view));
     if (isDue && !write && performance.now() - askedAt > RETRY_MS) load();
     draw();
   }
@@ -72,7 +72,7 @@ export function replay(kinds, step = null) {
     askedAt = performance.now();
     if (question !== questions) return;
     // The user may have taken hold of the replay meanwhile.
-    if (before && (found?.height === before.height || now < 1)) before.cluster = { ...before.cluster, height: picture.height };
+    if (before && ((found && found.height === before.height && found.view === before.view) || now < 1)) before.cluster = { ...before.cluster, height: picture.height };
     else begin(found);
   }
 
@@ -179,7 +179,7 @@ function heading(kind, shown, write, { leader, view }, step) {
 
 function absence(kind, write, { leader }) {
   if (write) return [`Your write is in block ${number(write.height)}, but the replicas have no notes of its messages.`, write.receipt && receiptButton(write)];
-  return kind === "block" ? "No block is known." : `The replicas remember no change of ${leader} in this epoch.`;
+  return kind === "block" ? "No block is known." : `The replicas remember no change of ${leader} since the members or limits last changed.`;
 }
 
 const receiptButton = ({ height, receipt }) =>

@@ -37,7 +37,7 @@ export function sentences(picture) {
 export function summary(picture) {
   const { takes_writes, voting, replicas, view, height } = picture;
   const words = protocol(picture.protocol);
-  const writes = takes_writes ? (leaderless(picture) ? `No ${words.leader}` : "Writing") : takes_writes === null ? "Unknown" : "Stopped";
+  const writes = takes_writes ? leaderless(picture)?.brief ?? "Writing" : takes_writes === null ? "Unknown" : "Stopped";
   const parts = [`${writes}: ${voting} of ${replicas.length} vote`, words.name, view !== null && `${words.view} ${view}`, height > 0 && `block ${number(height)}`];
   return parts.filter(Boolean).join(" · ");
 }
@@ -52,13 +52,17 @@ export function openAdvice({ findings }) {
  * What to say if no replica is seen to lead. A quorum can still be ready then, since PBFT replaces its primary only when a
  * write waits. Where replicas propose in turn, the next one always follows.
  */
-function leaderless({ replicas, primary, rotates, protocol: name }) {
+function leaderless({ replicas, primary, others_reach_primary, rotates, protocol: name }) {
   const { leader } = protocol(name);
   const state = replicas.find(it => it.id === primary)?.state;
+  const brief = `No ${leader}`;
   if (rotates || state === "voting") return null;
-  if (!state) return { headline: `No ${leader} leads`, text: "Nothing is lost, and writes wait until the replicas have chosen one." };
+  if (!state) return { brief, headline: `No ${leader} leads`, text: "Nothing is lost, and writes wait until the replicas have chosen one." };
   const headline = `The ${leader} ${{ silent: "does not reply", cut: "is cut off" }[state] ?? "does not vote"}`;
-  return { headline, text: "Nothing is lost, but the next write may wait until the others have replaced it." };
+  // Replicas take some seconds to notice that a peer has died.
+  return state === "silent" && others_reach_primary
+    ? { brief: "Unknown", headline, text: "The others still report a link to it, so it may be out of reach only from here." }
+    : { brief, headline, text: "Nothing is lost, but the next write may wait until the others have replaced it." };
 }
 
 /** A sentence for each thing that is wrong with replicas, the gravest first. */
