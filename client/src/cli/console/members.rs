@@ -162,6 +162,7 @@ fn concerned(client: &Client, overview: &Overview, motion: &Motion) -> Value {
     let owned = if let Motion::SetOwner { replica, .. } = motion { Some(*replica) } else { None };
     let Some(id) = owned.or(motion_checks::leaver(motion)) else { return Value::Null };
     let (epochs, learners) = (client.epochs(), overview.governance.learners.values());
+    #[expect(clippy::disallowed_methods, reason = "this looks up a name, and checks no signature")]
     let former =
         (0..=epochs.newest().0).rev().flat_map(|it| epochs.members_of(Epoch(it)).members());
     let mut members =
