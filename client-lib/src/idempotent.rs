@@ -69,7 +69,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::call_json`], and if the cluster is below version 3. [`Failure::Repeated`] says that the call has run,
-    /// but that its block cannot be fetched, or the [wrapped](Self::with_wrap) fields in it cannot be opened.
+    /// but that no replica has its block any more, or the [wrapped](Self::with_wrap) fields in it cannot be opened.
     pub async fn call_json_once(
         &self,
         application: &str,
@@ -91,7 +91,7 @@ impl Client {
         let Err(ApplicationError::Refused(refused)) = &result else { return result };
         if let Failure::Repeated(first) = refused.reply
             && refused.position().is_some()
-            && let Some(call) = self.earlier_call(first).await
+            && let Some(call) = self.earlier_call(first).await?
         {
             return Replied::repeated(&call.answer, first);
         }
@@ -131,7 +131,7 @@ impl Client {
                 Err(_) => Err(ApplicationError::NotSwitched),
             };
         };
-        let call = self.earlier_call(first).await.ok_or_else(|| result_is_gone(first))?;
+        let call = self.earlier_call(first).await?.ok_or_else(|| result_is_gone(first))?;
         Replied::repeated(&call.answer, first).map(Some)
     }
 
@@ -167,7 +167,7 @@ impl Client {
         first: RequestPosition,
         json: &str,
     ) -> Result<Replied<String>, ApplicationError> {
-        let call = self.earlier_call(first).await.ok_or_else(|| result_is_gone(first))?;
+        let call = self.earlier_call(first).await?.ok_or_else(|| result_is_gone(first))?;
         match self.is_same_input(&call.json, json).await {
             Some(true) => Replied::repeated(&call.answer, first),
             Some(false) => Err(ApplicationError::unordered(Failure::KeyReused(first))),
@@ -206,8 +206,20 @@ impl Client {
         ClientError::Unreachable { answered, of, needed, unknown: true, why: why.to_owned() }
     }
 
-    async fn earlier_call(&self, position: RequestPosition) -> Option<EarlierCall> {
-        Box::pin(retry_unavailable(self, || self.call_at(position))).await.ok()?
+    /// The call at this position; `None` if no replica has it any more. An error leaves the outcome open, because a later attempt
+    /// may still get the result.
+    async fn earlier_call(
+        &self,
+        position: RequestPosition,
+    ) -> Result<Option<EarlierCall>, ClientError> {
+        match Box::pin(retry_unavailable(self, || self.call_at(position))).await {
+            Ok(call) => Ok(call),
+            Err(BrowseError::NotFound(_)) => Ok(None),
+            Err(why) => Err(ClientError::Answer(format!(
+                "{}; ask again with the same idempotency key for its result ({why})",
+                Failure::Repeated(position)
+            ))),
+        }
     }
 
     /// The call at this position; `None` if the block has no executed call there.

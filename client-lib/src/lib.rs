@@ -185,7 +185,7 @@
 //! [position](Replied::position). The cluster remembers the application's refusals too, so a corrected call needs a new key.
 //!
 //! One refusal does not mean that nothing has changed: [`applications::Failure::Repeated`] says that a call with this key has run, and that
-//! its result cannot be fetched now.
+//! its result is no longer available.
 //!
 //! For a write to the store, use a compare that the first attempt makes false, such as [`Client::compare_and_swap`] with values
 //! that never recur. If the retry fails its compare and finds your value, the first attempt has taken effect. A read alone

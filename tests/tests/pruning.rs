@@ -6,6 +6,8 @@ use conclave_tests::{Cluster, Setup, Workload, audit, binaries, command, skipped
 use serde_json::{Value, json};
 use std::fs;
 
+use crate::modules::deploy;
+
 /// Makes a cluster that has switched and is stopped, and whose replicas will keep no more blocks than they have to.
 fn pruning(setup: Setup) -> Cluster {
     pruning_after(setup, |_| {})
@@ -90,6 +92,32 @@ fn a_pbft_replica_comes_back_after_the_others_have_pruned() {
 #[test]
 fn a_raft_replica_comes_back_after_the_others_have_pruned() {
     a_replica_that_was_away_comes_back(Setup::raft());
+}
+
+#[test]
+fn a_repeated_call_is_not_settled_while_the_replica_with_its_block_is_down() {
+    let transfer = r#"{"transfer":{"from":"acme","to":"globex","amount":1}}"#;
+    let pay = ["call", "bank", transfer, "--idempotency-key", "paid", "-w", "json"];
+    let mut cluster = pruning_after(Setup::raft(), |cluster| {
+        let module = ["--module", "../examples/modules/bank.wasm"];
+        deploy(cluster, &["bank", "1", "--setup", r#"{"acme":9}"#], &module).succeeds();
+        cluster.conclave(0, &pay).succeeds();
+    });
+    let keeper = cluster.nodes[2].home.join("node.toml");
+    let text = fs::read_to_string(&keeper).expect("a node's file");
+    fs::write(keeper, text.replace("keep_hours = 0\n", "")).expect("our own file");
+    cluster.start_all();
+    cluster.wait_ready();
+    let (paid, load) = (cluster.height(), Workload::start(cluster.client_home(1), "load", 2));
+    cluster.nodes[..2].iter().for_each(|node| wait_for_floor_above(node, paid));
+    assert!(load.finish().failed.is_empty());
+
+    cluster.nodes[2].stop();
+    let open = cluster.conclave(0, &pay).exits(1);
+    assert!(open.stderr.contains("ask again with the same idempotency key"), "{}", open.stderr);
+    cluster.nodes[2].start();
+    cluster.wait_ready();
+    assert_eq!(cluster.conclave(0, &pay).succeeds().json()["repeated"], true);
 }
 
 #[test]
