@@ -9,6 +9,9 @@ use std::io::{self, IsTerminal as _, Write as _};
 
 pub use conclave_client_lib::text::{printable, printable_start};
 
+/// The words between a refusal and the option that accepts its risk.
+const BEFORE_OPTION: &str = "; to accept this risk, add ";
+
 /// The shape of a command's output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
@@ -44,11 +47,10 @@ impl Failure {
         Self { message: reword(self.message), ..self }
     }
 
-    /// The same refusal with a second line, which names the option that accepts its risk. The console has no options, and
-    /// shows only the first line.
+    /// The same refusal, ending with the option that accepts its risk.
     #[must_use]
     pub fn unless(self, option: &str) -> Self {
-        self.map_message(|message| format!("{message}\nto accept this risk, add {option}"))
+        self.map_message(|message| format!("{message}{BEFORE_OPTION}{option}"))
     }
 
     /// A failure because of invalid input.
@@ -60,6 +62,11 @@ impl Failure {
     pub fn file(doing: &str, path: &std::path::Path, error: &io::Error) -> Self {
         Self::new(ExitCode::Io, format!("cannot {doing} {}: {error}", path.display()))
     }
+}
+
+/// A message without the option of [`Failure::unless`], for the console, which has none.
+pub(super) fn without_option(message: &str) -> &str {
+    message.rsplit_once(BEFORE_OPTION).map_or(message, |(cause, _)| cause)
 }
 
 impl From<ClientError> for Failure {

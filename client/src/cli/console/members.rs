@@ -21,7 +21,7 @@ use crate::cli::governance::any_proposal::AnyProposal;
 use crate::cli::governance::{
     ask, configuring, consequences, motion_checks, proposal_report, vote,
 };
-use crate::cli::output::Failure;
+use crate::cli::output::{Failure, without_option};
 
 /// The most closed proposals that the page lists.
 const CLOSED_MAX: usize = 8;
@@ -100,7 +100,7 @@ async fn approve(State(site): State<Site>, Json(Approval { id, sha256 }): Json<A
     Ok(Json(match voted.await {
         Ok(governed) => json!({ "height": governed.height.0 }),
         Err(Failure { message, is_unknown, .. }) => {
-            json!({ "error": message, "is_unknown": is_unknown })
+            json!({ "error": without_option(&message), "is_unknown": is_unknown })
         }
     }))
 }

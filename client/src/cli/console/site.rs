@@ -14,6 +14,7 @@ use super::demonstration::Demonstration;
 use super::feed::Feed;
 use super::recordings::Recordings;
 use super::signers::ShownSigners;
+use crate::cli::output::without_option;
 
 /// The state of every route.
 #[derive(Clone)]
@@ -40,7 +41,7 @@ pub(super) struct Problem(String);
 
 impl<E: Display> From<E> for Problem {
     fn from(error: E) -> Self {
-        Self(error.to_string())
+        Self(without_option(&error.to_string()).to_owned())
     }
 }
 

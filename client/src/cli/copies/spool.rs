@@ -182,9 +182,8 @@ impl Spool {
             let RowWriter::Csv(sheet) = &mut self.rows else { return Ok(self) };
             let spoils_several = sheet.settle().map_err(|it| self.options.failed(&it))?;
             if spoils_several && !self.options.allows_incomplete {
-                return Err(Failure::new(ExitCode::Error, format!(
-                    "{TOO_WIDE}; export fewer keys\nor export a .jsonl file, or leave those fields in the column value with --accept-incomplete"
-                )));
+                let why = format!("{TOO_WIDE}, and would stay in the column value; export fewer keys or JSON lines");
+                return Err(Failure::new(ExitCode::Error, why).unless("--accept-incomplete"));
             }
             Ok(self)
         })
