@@ -8,12 +8,12 @@ use conclave_client_lib::Client;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 use super::demonstration::{Board, Scene};
 use super::replay::{ReplayKind, latest};
-use super::site::{Reply, Site};
 
 /// For so many questions, a block is passed over if a slow replica has no notes of it yet.
 const PICKY_QUESTIONS: u32 = 10;
@@ -25,18 +25,21 @@ const PAUSE: Duration = Duration::from_millis(200);
 #[derive(Default)]
 pub(super) struct Recordings(Mutex<BTreeMap<usize, (Instant, Value)>>);
 
-pub(super) fn routes() -> Router<Site> {
-    Router::new().route("/replay/step/{number}", get(recorded))
+pub(super) fn routes<S>(recordings: Arc<Recordings>) -> Router<S> {
+    Router::new().route("/replay/step/{number}", get(recorded)).with_state(recordings)
 }
 
 /// Replies with the replay of a step, or with `null`.
-async fn recorded(State(site): State<Site>, Path(number): Path<usize>) -> Reply {
-    let recording = site.recordings.0.lock().get(&number).cloned();
-    let Some((recorded_at, mut replay)) = recording else { return Ok(Json(Value::Null)) };
+async fn recorded(
+    State(recordings): State<Arc<Recordings>>,
+    Path(number): Path<usize>,
+) -> Json<Value> {
+    let recording = recordings.0.lock().get(&number).cloned();
+    let Some((recorded_at, mut replay)) = recording else { return Json(Value::Null) };
     if let Some(age_ms) = replay["age_ms"].as_f64() {
         replay["age_ms"] = json!(age_ms + 1000.0 * recorded_at.elapsed().as_secs_f64());
     }
-    Ok(Json(replay))
+    Json(replay)
 }
 
 impl Recordings {

@@ -124,22 +124,21 @@ impl Page {
             client: Arc::new(client),
             calls: Arc::default(),
             feed: Arc::default(),
-            recordings: Arc::default(),
             signers: Arc::default(),
             owner: self.owner.map(Arc::new),
             demonstration,
         };
-        let token = &self.token;
+        let (token, recordings) = (&self.token, Arc::<recordings::Recordings>::default());
         let router = Router::new()
             .route(&format!("/{token}/"), get(assets::index))
-            .nest(&format!("/{token}"), routes())
+            .nest(&format!("/{token}"), routes().merge(recordings::routes(recordings.clone())))
             .fallback(async || (StatusCode::NOT_FOUND, EXPIRED))
             .layer(middleware::from_fn(guard))
             .with_state(site.clone());
         let connections_max = fitting_connections(CONNECTIONS_MAX, open_files_max());
         let record = async {
             if let Some(Demonstration { board, .. }) = &site.demonstration {
-                site.recordings.record(&site.client, board.clone()).await;
+                recordings.record(&site.client, board.clone()).await;
             }
         };
         tokio::select! {
@@ -149,7 +148,7 @@ impl Page {
     }
 }
 
-/// Everything below the token. A screen that needs routes of its own merges them here.
+/// The routes below the token that share the site. A screen that needs routes of its own merges them here.
 fn routes() -> Router<Site> {
     Router::new()
         .route("/page/{name}", get(assets::file))
@@ -160,7 +159,6 @@ fn routes() -> Router<Site> {
         .merge(tables::routes())
         .merge(chain::routes())
         .merge(members::routes())
-        .merge(recordings::routes())
         .merge(replay::routes())
         .merge(ledger::routes())
         .merge(ledger_changes::routes())

@@ -12,7 +12,6 @@ use std::sync::Arc;
 use super::calls::Calls;
 use super::demonstration::Demonstration;
 use super::feed::Feed;
-use super::recordings::Recordings;
 use super::signers::ShownSigners;
 use crate::cli::output::without_option;
 
@@ -22,7 +21,6 @@ pub(super) struct Site {
     pub client: Arc<Client>,
     pub calls: Arc<Mutex<Calls>>,
     pub feed: Arc<Feed>,
-    pub recordings: Arc<Recordings>,
     pub signers: Arc<ShownSigners>,
     /// `None` without `--owner`.
     pub owner: Option<Arc<Owner>>,
