@@ -1,5 +1,6 @@
 //! The output of commands: plain lines, tables or JSON.
 
+use conclave_client_lib::internal::LAST_RESORT;
 use conclave_client_lib::lock::LockError;
 use conclave_client_lib::{CallFailure, ClientError, GovernError};
 use conclave_config::program::streams::remarks;
@@ -64,9 +65,10 @@ impl Failure {
     }
 }
 
-/// A message without the option of [`Failure::unless`], for the console, which has none.
+/// A refusal without the option that accepts its risk, for the console, which has none.
 pub(super) fn without_option(message: &str) -> &str {
-    message.rsplit_once(BEFORE_OPTION).map_or(message, |(cause, _)| cause)
+    let cause = message.rsplit_once(BEFORE_OPTION).map(|(cause, _)| cause);
+    cause.or_else(|| message.strip_suffix(LAST_RESORT)?.strip_suffix("; ")).unwrap_or(message)
 }
 
 impl From<ClientError> for Failure {

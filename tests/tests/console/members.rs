@@ -97,6 +97,28 @@ fn a_warning_or_a_voter_that_is_down_keeps_the_page_from_voting() {
 }
 
 #[test]
+fn the_page_does_not_vote_on_a_configuration_that_voids_an_upgrade() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let cluster = crate::scripts::with_module("invoices", r#"{"banks":[]}"#);
+    let propose =
+        |motion: &[&str]| cluster.owner(0, &[&["propose"], motion].concat()).succeeds().stdout;
+    propose(&[
+        "upgrade",
+        "invoices",
+        "2",
+        "--module",
+        "../examples/modules/invoices-2.wasm",
+        "--setup",
+        r#"{"banks":["globex"]}"#,
+    ]);
+    let id = propose(&["configure", "invoices", r#"{"banks":["initech"]}"#]);
+    let _page = open_as_owner(&browser, &cluster, 1);
+    approve(&browser, &format!("article:has([title^='{}'])", id.trim()));
+    browser.until_text("dialog", "No vote was cast");
+    browser.until_text("dialog", "is an upgrade with another setup");
+}
+
+#[test]
 fn the_page_does_not_vote_on_evidence_that_proves_no_guilt() {
     let Some(browser) = Browser::start(1280, 720) else { return };
     let mut cluster = Cluster::start_with(&Setup { replicas: 5, ..Setup::default() });

@@ -3,6 +3,7 @@
 use super::{DECRYPT, SECRETS, write_odd};
 use crate::sealed::{self, sh};
 use conclave_client::text::to_base64;
+use conclave_tests::page::Page;
 use conclave_tests::{Cluster, Setup};
 use serde_json::{Value, json};
 
@@ -154,6 +155,10 @@ fn a_wide_row_spoils_only_itself_and_several_fail_the_sheet() {
     wide("t/2");
     sh(&cluster, "client 0 export t/ --out t.csv").exits(1).says(&["--accept-incomplete"]);
     assert!(!cluster.scratch("t.csv").exists());
+    let page = Page::of(&["view", "--listen", "127.0.0.1:0"], Some(&cluster.client_home(0)));
+    let table = r#"{"prefix": "t/", "filter": "", "at": "", "decrypts": false}"#;
+    let refusal = page.post("tables/export", table);
+    assert!(refusal.contains("export fewer keys") && !refusal.contains("--"), "{refusal}");
     check("--accept-incomplete");
 }
 

@@ -16,12 +16,12 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 use super::ledger::text;
-use super::site::{Owner, Reply, Site};
+use super::site::{Owner, Problem, Reply, Site};
 use crate::cli::governance::any_proposal::AnyProposal;
 use crate::cli::governance::{
     ask, configuring, consequences, motion_checks, proposal_report, vote,
 };
-use crate::cli::output::{Failure, without_option};
+use crate::cli::output::Failure;
 
 /// The most closed proposals that the page lists.
 const CLOSED_MAX: usize = 8;
@@ -86,23 +86,12 @@ async fn members(State(site): State<Site>) -> Reply {
 /// Votes with the owner's key, unless `conclave approve` would refuse or warn.
 async fn approve(State(site): State<Site>, Json(Approval { id, sha256 }): Json<Approval>) -> Reply {
     let Owner { client, .. } = &**site.owner.as_ref().ok_or("this console has no owner's key")?;
-    let voted = async {
-        // The checks only read, so no vote is in doubt if one of them times out.
-        let checked = check(client, id, &sha256).await;
-        if let Some(warning) = checked.map_err(|it| Failure { is_unknown: false, ..it })?.first() {
-            return Err(Failure::invalid(format!(
-                "{warning}; to vote all the same, run `conclave approve {}`",
-                proposal_report::short(&id)
-            )));
-        }
-        ask::send(client, &Operation::Approve(id)).await
-    };
-    Ok(Json(match voted.await {
-        Ok(governed) => json!({ "height": governed.height.0 }),
-        Err(Failure { message, is_unknown, .. }) => {
-            json!({ "error": without_option(&message), "is_unknown": is_unknown })
-        }
-    }))
+    if let Some(warning) = check(client, id, &sha256).await?.first() {
+        let id = proposal_report::short(&id);
+        return Err(format!("{warning}; to vote all the same, run `conclave approve {id}`").into());
+    }
+    let governed = ask::send(client, &Operation::Approve(id)).await.map_err(Problem::of_write)?;
+    Ok(Json(json!({ "height": governed.height.0 })))
 }
 
 /// Makes the checks of `conclave approve`, and returns what it would warn of.

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use super::liars::Proofs;
 use super::picture::{leading, median, picture};
-use super::site::{Reply, Site};
+use super::site::{Problem, Reply, Site};
 use super::timeline::{Arrow, Lane, Timeline, bounded};
 use crate::cli::health::findings::Cluster;
 
@@ -103,12 +103,8 @@ async fn writable(State(site): State<Site>) -> Reply {
 /// Writes a key. Replies with the height of its block, the receipt and the messages.
 async fn put(State(site): State<Site>, Json(Put { key, value }): Json<Put>) -> Reply {
     let began = Instant::now();
-    let (version, committed) = match site.client.put(key.as_bytes(), value.as_bytes()).await {
-        Err(error) if error.is_unknown() => {
-            return Ok(Json(json!({ "error": error.to_string(), "is_unknown": true })));
-        }
-        result => result?,
-    };
+    let (version, committed) =
+        site.client.put(key.as_bytes(), value.as_bytes()).await.map_err(Problem::of_write)?;
     let write = Write { took: began.elapsed(), attesters: committed.attesters() };
     tokio::time::sleep(SETTLE).await;
     // The write is final, so a missing replay must not look like its failure.

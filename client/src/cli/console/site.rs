@@ -5,7 +5,8 @@ use axum::response::{IntoResponse, Response};
 use conclave_client_lib::Client;
 use conclave_protocol::types::ClientId;
 use parking_lot::Mutex;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
 use std::fmt::Display;
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use super::calls::Calls;
 use super::demonstration::Demonstration;
 use super::feed::Feed;
 use super::signers::ShownSigners;
-use crate::cli::output::without_option;
+use crate::cli::output::{Failure, without_option};
 
 /// The state of every route.
 #[derive(Clone)]
@@ -35,17 +36,30 @@ pub(super) type Reply = Result<Json<Value>, Problem>;
 ///
 /// It is sent as `{"error": …}` with the status 200. A browser logs every other status as an error of the page, and an
 /// unknown key or a stopped cluster is none.
-pub(super) struct Problem(String);
+#[derive(Serialize)]
+pub(super) struct Problem {
+    error: String,
+    /// Whether a write or a vote may have taken effect all the same.
+    is_unknown: bool,
+}
+
+impl Problem {
+    /// Why a request that changes the ledger has no result.
+    pub(super) fn of_write(failure: impl Into<Failure>) -> Self {
+        let Failure { message, is_unknown, .. } = failure.into();
+        Self { is_unknown, ..message.into() }
+    }
+}
 
 impl<E: Display> From<E> for Problem {
     fn from(error: E) -> Self {
-        Self(without_option(&error.to_string()).to_owned())
+        Self { error: without_option(&error.to_string()).to_owned(), is_unknown: false }
     }
 }
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        Json(json!({ "error": self.0 })).into_response()
+        Json(self).into_response()
     }
 }
 

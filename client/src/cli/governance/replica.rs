@@ -114,8 +114,8 @@ impl Replica {
         if epochs.own_replicas().contains(&present.key) && !epochs.own_replicas().contains(&key) {
             return Err(Failure::invalid(
                 "this home's own-replicas lacks the next key, so the owner would be locked out; run `conclave-node \
-                 independent` on the server, and copy its own-replicas to the owner and all clients, or add --force",
-            ));
+                 independent` on the server, and copy its own-replicas to the owner and all clients",
+            ).unless("--force"));
         }
         warnings.extend(addresses::check(overview, next, None).await?);
         if voters.contains(present) {
@@ -183,11 +183,7 @@ fn stays(listens: Option<SocketAddr>, from: &str, to: &str) -> Result<Option<Str
     let why = format!(
         "node.toml keeps the node listening at {socket}; change that, or forward {to} to it"
     );
-    if serves(socket, from) {
-        Err(Failure::invalid(format!("{why} and add --force")))
-    } else {
-        Ok(Some(why))
-    }
+    if serves(socket, from) { Err(Failure::invalid(why).unless("--force")) } else { Ok(Some(why)) }
 }
 
 fn canonical(text: &str) -> Result<String, Failure> {
