@@ -59,3 +59,5 @@ pub fn batch(key: &SecretKey, count: u64, bytes: usize) -> Batch {
 // Only the benchmarks use it. As a dev-dependency it would give other crates more features in `cargo test` than in `cargo build`,
 // which would compile them twice.
 use criterion as _;
+// Only `conclave-compare` and the benchmarks use it, and cargo calls it unused in a build without them.
+use conclave_node as _;
