@@ -42,6 +42,16 @@ impl Node {
         self.home.join("data")
     }
 
+    /// Its data directory as its process sees it, which may be a disk that only this process has.
+    ///
+    /// # Panics
+    /// If it does not run.
+    #[must_use]
+    pub fn mounted_data(&self) -> PathBuf {
+        let process = self.process.as_ref().expect("it runs");
+        format!("/proc/{}/root{}", process.id(), self.data().display()).into()
+    }
+
     /// Whether it was started and has not been seen to end.
     #[must_use]
     pub fn is_running(&self) -> bool {

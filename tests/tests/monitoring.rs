@@ -8,6 +8,7 @@ use conclave_tests::traitor::Attack;
 use conclave_tests::{Cluster, Setup, Workload, http, skipped, wait};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
+use std::io::Write as _;
 
 /// Returns the names of metrics in a text, such as `conclave_ready`.
 fn samples(text: &str) -> BTreeSet<&str> {
@@ -167,9 +168,13 @@ fn each_alert_fires_for_its_cause() {
         until_fires(&prometheus, &format!("Conclave{alert}"), || ());
     }
     if disk_mib.is_some() {
-        for alert in ["ConclaveDiskLow", "ConclaveDiskFilling"] {
-            until_fires(&prometheus, alert, || ());
-        }
+        until_fires(&prometheus, "ConclaveDiskLow", || ());
+        // RocksDB allocates its logs in advance, so a small load takes no further space for minutes.
+        let mut filler =
+            File::create(cluster.nodes[3].mounted_data().join("filler")).expect("our own file");
+        until_fires(&prometheus, "ConclaveDiskFilling", || {
+            filler.write_all(&[0; 16 << 10]).expect("room on the disk");
+        });
     } else {
         skipped("the alerts for a full disk", NO_SMALL_DISKS);
     }
