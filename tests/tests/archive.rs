@@ -177,29 +177,24 @@ fn an_observer_of_raft_archives_into_a_folder_and_each_audit_begins_where_the_la
             .as_u64()
             .expect("a height");
         wait_archived(&cluster.nodes[id], height);
-        // The checkpoint that covers the write may be a later block.
-        cluster.nodes[id].status().expect("it runs")["archive"]["height"]
-            .as_u64()
-            .expect("a height")
+        height
+    };
+    // An election adds blocks at any time, so each audit's own report says where it has ended.
+    let audit = |line: &str, count: &str, from: u64, written: u64| {
+        let report = archive(line).succeeds().json();
+        let height = report["height"].as_u64().expect("a height");
+        assert!(height >= written && report[count] == height - from, "{line}: {report}");
+        (height, report)
     };
     let first = write("put a 1");
-    let audit = archive("replay --from-genesis --out first").succeeds().json();
-    assert!(
-        audit["executed_blocks"] == first
-            && audit["decisions"].to_string().contains("add replica 3"),
-        "{audit}"
-    );
-    archive("verify --bookmark seen.json").succeeds();
-    assert_eq!(archive("replay --from first --out same").succeeds().json()["executed_blocks"], 0);
+    let (replayed, report) =
+        audit("replay --from-genesis --out first", "executed_blocks", 0, first);
+    assert!(report["decisions"].to_string().contains("add replica 3"), "{report}");
+    let (verified, _) = audit("verify --bookmark seen.json", "blocks_checked", 0, first);
+    let (replayed, _) = audit("replay --from first --out same", "executed_blocks", replayed, first);
     let second = write("put b 2");
-    assert_eq!(
-        archive("replay --from same --out second").succeeds().json()["executed_blocks"],
-        second - first
-    );
-    assert_eq!(
-        archive("verify --bookmark seen.json").succeeds().json()["blocks_checked"],
-        second - first
-    );
+    audit("replay --from same --out second", "executed_blocks", replayed, second);
+    audit("verify --bookmark seen.json", "blocks_checked", verified, second);
     archive("replay --out second").exits(3).says(&["exists already"]);
     archive("verify --bookmark first").exits(3).says(&["not a bookmark"]);
     archive("verify --max-age 1ms").exits(1).says(&["too old"]);
