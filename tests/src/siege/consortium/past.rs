@@ -1,4 +1,5 @@
-//! Checks the past at two drawn heights: the rows against an execution of the blocks, and the changes against the rows. The present voters then sign both as extracts.
+//! Checks the past at two drawn heights: the rows against an execution of the blocks, and the changes against the rows.
+//! If the protocol has extracts, the present voters then sign both.
 
 use super::member::Role;
 use super::verdict::{Verdict, require, run_at_length};
@@ -61,7 +62,7 @@ pub(super) fn check(world: &World) -> Verdict {
         (format!("export '' --at block:{later}"), second.len()),
         (format!("history '' --prefix --since block:{} --until block:{later}", earlier + 1), count),
     ];
-    for (words, expected) in signed {
+    for (words, expected) in signed.into_iter().filter(|_| world.faults.replicas_may_lie()) {
         let script = format!(
             "conclave --home client --timeout 10m {words} --proof past.extract
             conclave receipt verify past.extract --genesis exchange/genesis.toml -w json"
