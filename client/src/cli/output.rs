@@ -1,6 +1,5 @@
 //! The output of commands: plain lines, tables or JSON.
 
-use conclave_client_lib::internal::LAST_RESORT;
 use conclave_client_lib::lock::LockError;
 use conclave_client_lib::{CallFailure, ClientError, GovernError};
 use conclave_config::program::streams::remarks;
@@ -65,10 +64,9 @@ impl Failure {
     }
 }
 
-/// A refusal without the option that accepts its risk, for the console, which has none.
+/// A message without the option of [`Failure::unless`], for the console, which has none.
 pub(super) fn without_option(message: &str) -> &str {
-    let cause = message.rsplit_once(BEFORE_OPTION).map(|(cause, _)| cause);
-    cause.or_else(|| message.strip_suffix(LAST_RESORT)?.strip_suffix("; ")).unwrap_or(message)
+    message.rsplit_once(BEFORE_OPTION).map_or(message, |(cause, _)| cause)
 }
 
 impl From<ClientError> for Failure {

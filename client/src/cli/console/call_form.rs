@@ -4,6 +4,7 @@ use axum::Json;
 use axum::extract::State;
 use conclave_application::Input;
 use conclave_client_lib::applications::reason;
+use conclave_client_lib::internal::LAST_RESORT;
 use conclave_client_lib::secret_fields::{Declaration, Wrap, has_field};
 use conclave_client_lib::text::printable;
 use conclave_client_lib::{ApplicationError, Client, ClientError, Replied};
@@ -20,7 +21,6 @@ use super::invocation::{Audience, Invocation, Wrapping};
 use super::site::{Reply, Site};
 use crate::cli::common::json_input::check_json;
 use crate::cli::common::sealed_values::with_inputs_opened;
-use crate::cli::output::without_option;
 
 #[derive(Deserialize)]
 pub(super) struct Named {
@@ -170,7 +170,8 @@ async fn result_json(
                 Some(it) => client.words_of(&refused, kind, &it.name, it.input.trim()).await,
                 None => reason(&refused.reply),
             };
-            Ok(replied_json(&refused, true, without_option(&words)))
+            // The form cannot publish an input that was withheld.
+            Ok(replied_json(&refused, true, words.trim_end_matches(&format!("; {LAST_RESORT}"))))
         }
         Err(error) => Err(error),
     }

@@ -183,7 +183,11 @@ fn stays(listens: Option<SocketAddr>, from: &str, to: &str) -> Result<Option<Str
     let why = format!(
         "node.toml keeps the node listening at {socket}; change that, or forward {to} to it"
     );
-    if serves(socket, from) { Err(Failure::invalid(why).unless("--force")) } else { Ok(Some(why)) }
+    if serves(socket, from) {
+        Err(Failure::invalid(format!("{why} and add --force")))
+    } else {
+        Ok(Some(why))
+    }
 }
 
 fn canonical(text: &str) -> Result<String, Failure> {
