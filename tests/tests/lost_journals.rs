@@ -3,6 +3,8 @@
 use crate::sealed::sh;
 use conclave_tests::browser::Browser;
 use conclave_tests::{Cluster, Setup, Workload, audit, wait};
+use std::io::{self, Write as _};
+use std::net::{Shutdown, TcpListener};
 
 fn lose_two_disks(cluster: &mut Cluster) {
     cluster.nodes[2..].iter_mut().for_each(|node| node.kill());
@@ -51,6 +53,32 @@ fn two_pbft_replicas_rejoin_on_one_command() {
 #[test]
 fn two_tendermint_replicas_rejoin_on_one_command() {
     rejoins(&Setup::tendermint());
+}
+
+/// A replica may hear another lost one between the dry run and the order, and only later hear it ask to rejoin.
+#[test]
+fn a_passing_refusal_of_the_order_does_not_end_the_command() {
+    let cluster = Cluster::generate(&Setup::default());
+    let replica = TcpListener::bind(cluster.nodes[2].http).expect("the replica's port");
+    let responses = [
+        ("200 OK", r#"{"survivors":["acme (0)","globex (1)"]}"#),
+        ("409 Conflict", "replica 3 is connected and does not ask to rejoin"),
+        ("200 OK", r#"{"awaits":"the survivors"}"#),
+        ("409 Conflict", "the lost replicas are no longer those of the earlier order"),
+    ];
+    std::thread::spawn(move || {
+        for (status, body) in responses {
+            let (mut stream, _) = replica.accept().expect("a connection");
+            write!(stream, "HTTP/1.0 {status}\r\n\r\n{body}").expect("the command reads");
+            stream.shutdown(Shutdown::Write).expect("an open connection");
+            io::copy(&mut stream, &mut io::sink()).expect("the request");
+        }
+    });
+    // An order that is in force is not given again after a refusal.
+    cluster
+        .operator(2, &["rejoin", "--lost", "2,3", "--yes"])
+        .exits(4)
+        .says(&["Waiting for the survivors", "no longer those of the earlier order"]);
 }
 
 #[test]

@@ -17,7 +17,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// The bytes that are read of the reply to a question.
 const REPLY_BYTES_MAX: u64 = 4 << 10;
 
-/// A refusal counts once it has lasted this long. A replica that has just started has not heard its peers yet.
+/// Until the order is in force, a refusal counts once it has lasted this long. A replica may not have heard its peers yet, or may hear
+/// a lost one before that one asks to rejoin.
 const SETTLING: Duration = Duration::from_secs(4);
 
 /// The pause between two questions.
@@ -51,9 +52,10 @@ pub(crate) fn run(args: RejoinArgs) -> Result<(), CommandError> {
     }
     let mut order = EchoOrder::new(args.lost.into_iter().map(ReplicaId));
     (order.force, order.dry_run) = (args.force, true);
-    let mut shown = String::new();
+    let mut awaited = None;
     loop {
-        match give(&home, &order)? {
+        let settling = if awaited.is_none() { SETTLING } else { Duration::ZERO };
+        match give(&home, &order, settling)? {
             RejoinProgress::Survivors(names) => {
                 confirm(&names, args.yes)?;
                 tell(
@@ -61,10 +63,10 @@ pub(crate) fn run(args: RejoinArgs) -> Result<(), CommandError> {
                 );
                 order.dry_run = false;
             }
-            RejoinProgress::Awaits(what) if what == shown => sleep(PAUSE),
+            RejoinProgress::Awaits(what) if awaited.as_ref() == Some(&what) => sleep(PAUSE),
             RejoinProgress::Awaits(what) => {
                 tell(&format!("Waiting for {what}."));
-                shown = what;
+                awaited = Some(what);
             }
             RejoinProgress::Rejoined(block) => {
                 return Ok(writeln!(io::stdout(), "Rejoined at block {block}.")?);
@@ -73,12 +75,16 @@ pub(crate) fn run(args: RejoinArgs) -> Result<(), CommandError> {
     }
 }
 
-fn give(home: &NodeHome, order: &EchoOrder) -> Result<RejoinProgress, CommandError> {
-    let end = Instant::now() + SETTLING;
+fn give(
+    home: &NodeHome,
+    order: &EchoOrder,
+    settling: Duration,
+) -> Result<RejoinProgress, CommandError> {
+    let end = Instant::now() + settling;
     let response = loop {
         let signed = Rejoin::new(order.clone(), &home.key, &home.cluster);
         match own_replica::post(home, PATH, &signed, SILENCE_MAX) {
-            Err(_) if order.dry_run && Instant::now() < end => sleep(PAUSE),
+            Err(_) if Instant::now() < end => sleep(PAUSE),
             response => break response?,
         }
     };
