@@ -1,6 +1,6 @@
 //! Replicas that archive into a folder or a bucket, while they and the store fail.
 
-use crate::pruning::pruning_after;
+use crate::pruning::{pruning_after, wait_for_floor_above};
 use crate::sealed::sh;
 use conclave_tests::bucket::{ACCESS_KEY, Bucket, Fault, SECRET_KEY, URL};
 use conclave_tests::machine::{Machine, NO_SMALL_DISKS, has_small_disks};
@@ -28,13 +28,6 @@ fn wait_for(node: &Node, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
         let archive = node.status()?["archive"].take();
         if holds(&archive) { Ok(archive) } else { Err(archive.to_string()) }
     })
-}
-
-fn wait_for_floor_above(node: &Node, height: u64) {
-    wait::until("the floor to rise", || {
-        node.status_number("floor")
-            .and_then(|it| if it > height { Ok(()) } else { Err(it.to_string()) })
-    });
 }
 
 /// Writes until the other replicas have pruned the present blocks. Returns the height at the end.
