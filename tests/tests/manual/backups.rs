@@ -50,7 +50,11 @@ fn a_bucket_and_the_genesis_give_back_the_state_the_audit_and_the_first_receipt(
     old.wait_ready();
     old.rotate(3, &[]);
     old.wait_rotated(3);
-    prune_through(&old, "load", old.height());
+    let before_ballast = old.height();
+    // A snapshot is due once the blocks outweigh the last one, which holds the module. Distant writers would take many minutes for that.
+    sh(&old, "head -c 400000 /dev/urandom | client 1 put ballast --stdin; client 1 del ballast")
+        .succeeds();
+    prune_through(&old, "load", before_ballast);
     wait_archived(&old.nodes[1], old.wait_settled(old.height()));
     sh(&old, "conclave-node ledger export --state --home net/node1 >state").succeeds();
     old.stop_all();
